@@ -128,6 +128,7 @@ impl Inspector {
             direct_writes: direct_writes_to_wire(self.calls.groups().direct_writes()).into(),
             departed: self.calls.groups().leases().departed().names(),
             refusals: self.refusals(),
+            anonymous_calls: self.calls.access().anonymous_calls(),
         }
     }
 

@@ -83,7 +83,9 @@ impl NodeProgram {
             clients: ClientQueue::new(Handle::current().metrics().num_workers()),
             shedder: Arc::new(Shedder::new(metrics.shed.clone())),
             access: match &config.token_dir {
-                Some(folder) => Access::with_tokens(folder, metrics.access.clone())?,
+                Some(folder) => {
+                    Access::with_tokens(folder, config.client_secret.as_deref(), metrics.access.clone())?
+                }
                 None => Access::open(),
             },
             go: GoPeers::new(metrics.go.clone(), metrics.member.peers.clone()),

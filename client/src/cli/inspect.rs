@@ -10,6 +10,7 @@ use crate::cli::inspect::args::InspectCommand;
 use crate::cli::inspect::responses::NodeResponses;
 use crate::cli::output::Outcome;
 
+mod anonymous;
 pub mod args;
 mod audit;
 mod checks;

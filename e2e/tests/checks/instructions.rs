@@ -16,6 +16,8 @@ const RUNS_IN_PROCESS: [u64; 2] = [110_000, 210_000];
 const RUNS_OVER_PROTOCOLS: [u64; 2] = [100, 1_100];
 
 const TOLERANCE_PERCENT: u64 = 5;
+/// What a token may add to a hit.
+const TOKEN_PERCENT: u64 = 5;
 
 #[test]
 fn a_hit_in_process_costs_what_it_did() -> Result<()> {
@@ -24,22 +26,22 @@ fn a_hit_in_process_costs_what_it_did() -> Result<()> {
 
 #[test]
 fn a_hit_over_http_costs_what_it_did() -> Result<()> {
-    check_protocol(["http", "hit"], 44_600)
+    check_hit("http", 44_600, 46_800)
 }
 
 #[test]
 fn a_hit_over_grpc_costs_what_it_did() -> Result<()> {
-    check_protocol(["grpc", "hit"], 192_800)
+    check_hit("grpc", 192_800, 200_900)
 }
 
 #[test]
 fn a_hit_over_session_costs_what_it_did() -> Result<()> {
-    check_protocol(["session", "hit"], 146_200)
+    check_hit("session", 146_200, 146_500)
 }
 
 #[test]
 fn a_hit_over_redis_costs_what_it_did() -> Result<()> {
-    check_protocol(["redis", "hit"], 53_800)
+    check_hit("redis", 53_800, 54_600)
 }
 
 #[test]
@@ -75,6 +77,14 @@ mod long {
         let compiled = Compiled::run(&mut command, &Interrupt::default())?;
         check(compiled.program("hits")?, &[], RUNS_IN_PROCESS, 820)
     }
+}
+
+/// Checks an anonymous hit, and one with the generated token.
+fn check_hit(protocol: &str, anonymous: u64, with_token: u64) -> Result<()> {
+    // Of the expected counts, because two measured ones vary by more than the margin if the host is busy.
+    ensure!(with_token * 100 <= anonymous * (100 + TOKEN_PERCENT), "a token may add {TOKEN_PERCENT} percent");
+    check_protocol([protocol, "hit"], anonymous)?;
+    check_protocol([protocol, "hit-with-token"], with_token)
 }
 
 /// Counts Gets through an in-memory connection. The binary is compiled with the tests, because an optimized node takes

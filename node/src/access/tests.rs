@@ -2,14 +2,27 @@
 
 use std::fs;
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use groupcache_tls::mounted::LOOK;
 use http::HeaderValue;
+use http::header::AUTHORIZATION;
 use tempfile::TempDir;
 
 use super::*;
+use crate::access::denied::SecretHint;
+use crate::access::rules::Token;
 
 const APP: &str = "app-0123456789abcdef";
 const OTHER: &str = "other-0123456789abcdef";
+
+const MISSING: Denied = Denied::Missing(SecretHint(None));
+const MALFORMED: Denied = Denied::Malformed(SecretHint(None));
+const UNKNOWN: Denied = Denied::Unknown(SecretHint(None));
+
+fn basic(user_and_password: &str) -> String {
+    format!("Basic {}", BASE64_STANDARD.encode(user_and_password))
+}
 
 fn folder(tokens: &[(&str, &str)]) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
@@ -26,7 +39,7 @@ fn rule(name: &str, groups: &[&str], verbs: &[Verb]) -> Token {
 
 fn access(tokens: &[(&str, &str)], rules: Vec<Token>) -> Access {
     let folder = folder(tokens);
-    let access = Access::with_tokens(folder.path(), AccessMetrics::default()).unwrap();
+    let access = Access::with_tokens(folder.path(), None, AccessMetrics::default()).unwrap();
     access.set_rules(AccessPolicy::Rules(rules));
     access
 }
@@ -91,31 +104,44 @@ fn a_caller_without_a_valid_token_is_rejected_without_a_hint() {
     );
     let long = format!("Bearer {}", "x".repeat(groupcache_tls::token::MAX_BYTES + 1));
     for (header, denied) in [
-        ("Bearer stray-0123456789abcdef", Denied::Unknown),
-        ("Bearer gone", Denied::Unknown),
-        ("Bearer app-0123456789abcde", Denied::Unknown),
-        ("Bearer app-0123456789abcdefg", Denied::Unknown),
-        ("Basic YXBwOmFwcA==", Denied::Malformed),
-        (APP, Denied::Malformed),
-        ("Bearer", Denied::Malformed),
-        ("Bearer ", Denied::Malformed),
-        ("Bearer ==", Denied::Malformed),
-        ("Bearerapp-0123456789abcdef", Denied::Malformed),
-        ("Bearer app-0123456789abcdef, Bearer other-0123456789abcdef", Denied::Malformed),
-        ("", Denied::Malformed),
-        (&long, Denied::Malformed),
+        ("Bearer stray-0123456789abcdef", UNKNOWN),
+        ("Bearer gone", UNKNOWN),
+        ("Bearer app-0123456789abcde", UNKNOWN),
+        ("Bearer app-0123456789abcdefg", UNKNOWN),
+        (&basic("app:app"), UNKNOWN),
+        (&basic(&format!("{APP}:")), MALFORMED),
+        (&basic(APP), MALFORMED),
+        (&format!("Basic {APP}"), MALFORMED),
+        (&format!("Digest {APP}"), MALFORMED),
+        (APP, MALFORMED),
+        ("Bearer", MALFORMED),
+        ("Bearer ", MALFORMED),
+        ("Bearer ==", MALFORMED),
+        ("Bearerapp-0123456789abcdef", MALFORMED),
+        ("Bearer app-0123456789abcdef, Bearer other-0123456789abcdef", MALFORMED),
+        ("", MALFORMED),
+        (&long, MALFORMED),
     ] {
         let error = identify(&access, header).unwrap_err();
         assert_eq!(error, denied, "{header:.40}");
         assert!(!error.to_string().contains("0123456789"), "{error}");
     }
-    assert_eq!(access.identify(&HeaderMap::new()).unwrap_err(), Denied::Missing);
+    assert_eq!(access.identify(&HeaderMap::new()).unwrap_err(), MISSING);
     let right = format!("Bearer {APP}");
     let two = headers(&[right.as_bytes(), right.as_bytes()]);
-    assert_eq!(access.identify(&two).unwrap_err(), Denied::Malformed);
-    assert_eq!(access.identify(&headers(&[b"Bearer \xff\xfe"])).unwrap_err(), Denied::Malformed);
+    assert_eq!(access.identify(&two).unwrap_err(), MALFORMED);
+    assert_eq!(access.identify(&headers(&[b"Bearer \xff\xfe"])).unwrap_err(), MALFORMED);
     for scheme in ["Bearer", "bearer", "BEARER", "Bearer  "] {
         assert!(identify(&access, &format!("{scheme} {APP}")).unwrap().is_some(), "{scheme}");
+    }
+    for user in ["", "anyone"] {
+        let header = basic(&format!("{user}:{APP}"));
+        assert_eq!(identify(&access, &header), identify(&access, &right), "{user}");
+        assert_eq!(
+            identify(&access, &header.replace("Basic", "BASIC ")),
+            identify(&access, &right),
+            "{user}"
+        );
     }
 }
 
@@ -131,36 +157,74 @@ fn two_rules_with_the_same_token_add_up() {
 #[test]
 fn without_rules_calls_are_rejected_unless_the_port_is_explicitly_open() {
     let folder = folder(&[("app", APP)]);
-    let access = Access::with_tokens(folder.path(), AccessMetrics::default()).unwrap();
+    let access = Access::with_tokens(folder.path(), None, AccessMetrics::default()).unwrap();
     assert_eq!(may(&access, APP, Verb::Get, "users"), Err(Denied::NotReady));
     access.set_rules(AccessPolicy::Unspecified);
-    assert_eq!(may(&access, APP, Verb::Get, "users"), Err(Denied::Unknown));
-    assert_eq!(access.allow(None, Verb::Get, "users", || None), Err(Denied::Unknown));
+    assert_eq!(may(&access, APP, Verb::Get, "users"), Err(UNKNOWN));
+    assert_eq!(access.allow(None, Verb::Get, "users", || None), Err(MISSING));
     access.set_rules(AccessPolicy::Rules(Vec::new()));
-    assert_eq!(may(&access, APP, Verb::Get, "users"), Err(Denied::Unknown));
+    assert_eq!(may(&access, APP, Verb::Get, "users"), Err(UNKNOWN));
     access.set_rules(AccessPolicy::Rules(vec![rule("app", &[], &[Verb::Get])]));
     assert_eq!(may(&access, APP, Verb::Get, "users"), Ok(()));
-    assert_eq!(access.allow(None, Verb::Get, "users", || None), Err(Denied::Missing));
+    assert_eq!(access.allow(None, Verb::Get, "users", || None), Err(MISSING));
     access.set_rules(AccessPolicy::Open);
     assert!(access.identify(&HeaderMap::new()).unwrap().is_none());
     assert_eq!(access.allow(None, Verb::Remove, "users", || None), Ok(()));
 }
 
+/// Catches: a stream that was opened with the right token, and fails when the port is closed.
+#[tokio::test(start_paused = true)]
+async fn an_open_port_counts_exactly_the_callers_that_closing_it_refuses() {
+    let folder = folder(&[("app", APP)]);
+    let access = Access::with_tokens(folder.path(), None, AccessMetrics::default()).unwrap();
+    let count = || access.anonymous_calls().unwrap().count;
+    let right = format!("Bearer {APP}");
+    let wrong = format!("Bearer {OTHER}");
+    for (values, is_anonymous) in
+        [(&[right.as_bytes()][..], false), (&[], true), (&[wrong.as_bytes()], true), (&[b"Bearer"], true)]
+    {
+        access.set_rules(AccessPolicy::Open);
+        let headers = headers(values);
+        let before = count();
+        let caller = access.identify(&headers).unwrap();
+        let hit = || access.authorize_uncounted(Authorization::of(&headers), Verb::Get, "users", || None);
+        let call_on_stream = || access.allow(caller.as_ref(), Verb::Set, "users", || None);
+        let redis_command = || access.verify(caller.as_ref());
+        let served = || [hit().is_ok(), call_on_stream().is_ok(), redis_command().is_ok()];
+        assert_eq!(served(), [true; 3]);
+        assert_eq!(count() - before, if is_anonymous { 4 } else { 0 }, "{headers:?}");
+
+        access.set_rules(AccessPolicy::Rules(vec![Token::with_full_access("app".into())]));
+        let before = count();
+        assert_eq!(served(), [!is_anonymous; 3], "{headers:?}");
+        assert_eq!(count(), before);
+    }
+    tokio::time::advance(LOOK).await;
+    assert_eq!(u128::from(access.anonymous_calls().unwrap().age_ms), LOOK.as_millis());
+}
+
+#[test]
+fn debug_output_has_no_token() {
+    let access = access(&[("app", APP)], vec![rule("app", &[], &[Verb::Get])]);
+    let text = format!("{access:?}");
+    assert!(!text.contains(APP) && !text.contains(&format!("{:?}", APP.as_bytes())), "{text}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_replaced_token_is_rejected_even_on_an_open_stream() {
     let folder = folder(&[("app", APP)]);
-    let access = Access::with_tokens(folder.path(), AccessMetrics::default()).unwrap();
+    let access = Access::with_tokens(folder.path(), None, AccessMetrics::default()).unwrap();
     access.set_rules(AccessPolicy::Rules(vec![rule("app", &[], &[Verb::Get])]));
     let watching = tokio::spawn(access.clone().watch(folder.path().to_owned()));
     let caller = identify(&access, &format!("Bearer {APP}")).unwrap();
     fs::write(folder.path().join("app"), OTHER).unwrap();
     tokio::time::sleep(2 * LOOK).await;
-    assert_eq!(access.allow(caller.as_ref(), Verb::Get, "users", || None), Err(Denied::Unknown));
+    assert_eq!(access.allow(caller.as_ref(), Verb::Get, "users", || None), Err(UNKNOWN));
     assert_eq!(may(&access, OTHER, Verb::Get, "users"), Ok(()));
     // An empty file gives no access. If the whole directory is missing, the tokens stay valid.
     fs::write(folder.path().join("app"), "").unwrap();
     tokio::time::sleep(2 * LOOK).await;
-    assert_eq!(may(&access, OTHER, Verb::Get, "users"), Err(Denied::Unknown));
+    assert_eq!(may(&access, OTHER, Verb::Get, "users"), Err(UNKNOWN));
     fs::write(folder.path().join("app"), APP).unwrap();
     tokio::time::sleep(2 * LOOK).await;
     drop(folder);

@@ -1,4 +1,4 @@
-//! Reads a directory with one token per file. Only digests of the tokens are kept in memory.
+//! Reads a directory with one token per file, and identifies callers by their tokens.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,73 +7,56 @@ use std::path::Path;
 
 use groupcache_tls::mounted;
 use groupcache_tls::token::{self, MAX_BYTES};
-use sha2::{Digest as _, Sha256};
-use subtle::{Choice, ConstantTimeEq};
+use sha2::{Digest, Sha256};
 
 /// Read limit per file: the longest token plus trailing newlines.
 const LONGEST_FILE: u64 = MAX_BYTES as u64 + 64;
 
-/// The digest of a token. A leaked digest gives no access, and comparison takes constant time.
-#[derive(Clone, Copy)]
-pub(super) struct Digest([u8; 32]);
+/// A caller, identified by the digest of its token, so that the time of a comparison reveals nothing about a token.
+/// Permissions are checked per request, because a token may be revoked while a stream is open.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Caller([u8; 32]);
 
-impl Digest {
-    pub(super) fn of(token: &[u8]) -> Self {
-        Digest(Sha256::digest(token).into())
+impl Caller {
+    pub(super) fn with(token: &[u8]) -> Self {
+        Caller(Sha256::digest(token).into())
     }
+}
 
-    pub(super) fn equals(&self, other: &Self) -> Choice {
-        self.0.ct_eq(&other.0)
+impl fmt::Debug for Caller {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Omit the digest, which could be compared with the digests of known tokens.
+        f.write_str("Caller")
     }
 }
 
 /// The tokens of a directory, by file name.
-#[derive(Clone, Default)]
-pub struct Tokens {
-    digests: BTreeMap<String, Digest>,
+#[derive(Default, PartialEq, Eq)]
+pub(super) struct Tokens {
+    pub(super) by_name: BTreeMap<String, Box<[u8]>>,
     /// Files without a valid token, each with the reason, but never with its content.
-    errors: Vec<String>,
+    pub(super) errors: Vec<String>,
 }
 
 impl Tokens {
-    /// Reads a directory. The files of a Kubernetes volume are all from the same version.
-    ///
-    /// # Errors
-    /// If the directory cannot be read. An unreadable file affects only its own token.
-    pub fn read(folder: &Path) -> io::Result<Self> {
+    /// Reads a directory. The files of a Kubernetes volume are all from the same version. An unreadable file affects
+    /// only its own token.
+    pub(super) fn read(folder: &Path) -> io::Result<Self> {
         let mut tokens = Tokens::default();
         for (name, text) in mounted::read(folder, LONGEST_FILE)? {
             let text = text.map_err(|error| format!("it cannot be read: {error}"));
-            match text.and_then(|text| token::of(&text).map(Digest::of)) {
-                Ok(digest) => drop(tokens.digests.insert(name, digest)),
+            match text.and_then(|text| token::of(&text).map(Box::from)) {
+                Ok(token) => drop(tokens.by_name.insert(name, token)),
                 Err(reason) => tokens.errors.push(format!("{name}: {reason}")),
             }
         }
         Ok(tokens)
     }
-
-    pub(super) fn get(&self, name: &str) -> Option<&Digest> {
-        self.digests.get(name)
-    }
-
-    /// The files without a valid token, with the reasons.
-    #[must_use]
-    pub fn errors(&self) -> &[String] {
-        &self.errors
-    }
-
-    /// True if `other` has the same tokens and errors.
-    pub(super) fn is_same(&self, other: &Self) -> bool {
-        let same = |(a, b): ((&String, &Digest), (&String, &Digest))| a.0 == b.0 && a.1.equals(b.1).into();
-        self.errors == other.errors
-            && self.digests.len() == other.digests.len()
-            && self.digests.iter().zip(&other.digests).all(same)
-    }
 }
 
 impl fmt::Debug for Tokens {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.digests.keys()).finish()
+        f.debug_set().entries(self.by_name.keys()).finish()
     }
 }
 
@@ -97,10 +80,10 @@ mod tests {
         fs::create_dir(folder.path().join("folder")).unwrap();
         let tokens = Tokens::read(folder.path()).unwrap();
         assert_eq!(format!("{tokens:?}"), r#"{"good"}"#);
-        let names: Vec<_> = tokens.errors().iter().filter_map(|error| error.split(':').next()).collect();
+        let names: Vec<_> = tokens.errors.iter().filter_map(|error| error.split(':').next()).collect();
         assert_eq!(names, ["empty", "long", "short", "spaced"]);
-        assert!(!tokens.errors().concat().contains("tooshort"));
-        assert!(bool::from(tokens.get("good").unwrap().equals(&Digest::of(b"0123456789abcdef-._~+/=="))));
+        assert!(!tokens.errors.concat().contains("tooshort"));
+        assert_eq!(*tokens.by_name["good"], *b"0123456789abcdef-._~+/==");
         assert!(Tokens::read(&folder.path().join("nowhere")).is_err());
     }
 
@@ -118,7 +101,7 @@ mod tests {
         fs::remove_file(at("..data")).unwrap();
         symlink("..2", at("..data")).unwrap();
         let second = Tokens::read(folder.path()).unwrap();
-        assert!(first.is_same(&first) && !first.is_same(&second));
-        assert!(bool::from(second.get("app").unwrap().equals(&Digest::of(b"second-0123456789"))));
+        assert_eq!(*first.by_name["app"], *b"first-0123456789ab");
+        assert_eq!(*second.by_name["app"], *b"second-0123456789");
     }
 }

@@ -25,10 +25,10 @@ use groupcache_ports::client_queue;
 use groupcache_ports::deadlines::Timing;
 use groupcache_ports::outgoing::buffered::{BufferReservation, Refetch, reserve_for, wait_for_buffer};
 use groupcache_ports::outgoing::{SendPermit, UnsentResponses};
-use http::HeaderMap;
 use tokio::time::{Instant, timeout_at};
 
 use crate::access::Caller;
+use crate::access::authorization::Authorization;
 use crate::access::rules::Verb;
 use crate::calls::{CallError, CallerCalls, Calls, MAX_MANY_BYTES, call_result, check_key_count};
 use crate::traces;
@@ -148,8 +148,13 @@ impl<'a> Reader<'a> {
     }
 
     /// The same for a request that has not been routed. A denial is not counted, because the router repeats it.
-    pub(crate) fn try_open(calls: &'a Calls, headers: &HeaderMap, name: &'a str) -> Option<Self> {
-        match calls.access.authorize_uncounted(headers, Verb::Get, name, || calls.canonical_name(name)) {
+    pub(crate) fn try_open(
+        calls: &'a Calls,
+        authorization: Authorization<'_>,
+        name: &'a str,
+    ) -> Option<Self> {
+        match calls.access.authorize_uncounted(authorization, Verb::Get, name, || calls.canonical_name(name))
+        {
             Ok(caller) => Some(Reader::authorized(calls.of(caller), name)),
             Err(_) => None,
         }
@@ -485,7 +490,7 @@ mod tests {
         const MEMORY: usize = 1 << 20;
         let tokens = tempfile::tempdir().unwrap();
         std::fs::write(tokens.path().join("app"), "app-0123456789abcdef").unwrap();
-        let access = Access::with_tokens(tokens.path(), AccessMetrics::default()).unwrap();
+        let access = Access::with_tokens(tokens.path(), None, AccessMetrics::default()).unwrap();
         access.set_rules(AccessPolicy::Open);
         let groups = Arc::new(Groups::new(Arc::new(NoPeers), Leases::standalone()));
         let calls = Calls::new(groups, Incoming::new(MEMORY as u64), access.clone());
@@ -509,6 +514,6 @@ mod tests {
         assert!(futures::poll!(&mut read).is_pending());
         access.set_rules(AccessPolicy::Rules(Vec::new()));
         drop(others);
-        assert_eq!(read.await.err(), Some(Denied::Missing.into()));
+        assert!(matches!(read.await, Err(CallError::Denied(Denied::Missing(_)))));
     }
 }

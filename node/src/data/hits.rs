@@ -20,11 +20,12 @@ use groupcache_ports::outgoing::SMALL_BYTES;
 use groupcache_ports::peeked_body::PeekedBody;
 use groupcache_ports::serving::{Handler, Hits, PlainOutcome, SmallBody};
 use groupcache_proto::cache::GetRequest;
-use http::header::{AUTHORIZATION, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, RANGE};
+use http::header::{IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, RANGE};
 use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri};
 use prost::Message;
 
 use crate::access::Caller;
+use crate::access::authorization::Authorization;
 use crate::calls::Calls;
 use crate::calls::reads::{Read, Reader, Shed};
 use crate::calls::responses::get_response;
@@ -39,9 +40,8 @@ use crate::traces::{self, Call};
 /// The path of a Get over gRPC.
 const GRPC_GET: &str = "/groupcache.v1.CacheService/Get";
 
-/// The headers on which the response to a hit over HTTP depends.
-static HTTP_HEADERS: [HeaderName; 7] = [
-    AUTHORIZATION,
+/// The headers on which the response to a hit over HTTP depends, except for the token, which nearly every request has.
+static HTTP_HEADERS: [HeaderName; 6] = [
     IF_NONE_MATCH,
     IF_MODIFIED_SINCE,
     RANGE,
@@ -155,7 +155,8 @@ impl Hits for CachedKeys {
         }
         let Some(get) = HttpGet::parse(&request.uri, &headers) else { return to_router() };
         let span = since.map(|since| (since, Call::HTTP_GET));
-        match self.look_up(&headers, &get.group, &get.key, get.timeout, span) {
+        let authorization = request.authorization.map_or(Authorization::Absent, Authorization::One);
+        match self.look_up(authorization, &headers, &get.group, &get.key, get.timeout, span) {
             Lookup::SmallHit(hit) => KeyResponse::new(&hit, self.calls.now(), &headers).write(responses),
             Lookup::Shed => busy::write_http_response(responses),
             Lookup::Begun { read: Read::Miss(admitted), caller } if misses::is_usual(request) => {
@@ -203,7 +204,9 @@ impl CachedKeys {
         let mut lookup = Lookup::NotBegun;
         if request.method() == Method::GET {
             let span = since.map(|since| (since, Call::HTTP_GET));
-            lookup = self.look_up(request.headers(), &get.group, &get.key, get.timeout, span);
+            let headers = request.headers();
+            lookup =
+                self.look_up(Authorization::of(headers), headers, &get.group, &get.key, get.timeout, span);
         }
         let flooding = self.flooding(&lookup, &get.group);
         Some((lookup, flooding))
@@ -233,8 +236,11 @@ impl CachedKeys {
             GetRequest::decode(message).ok()?;
         let span = since.map(|since| (since, Call::Grpc(&GRPC_GET[1..])));
         let has_options = fill_token_wanted || only_if_cached;
-        let lookup =
-            if has_options { Lookup::NotBegun } else { self.look_up(headers, &group, &key, timeout, span) };
+        let lookup = if has_options {
+            Lookup::NotBegun
+        } else {
+            self.look_up(Authorization::of(headers), headers, &group, &key, timeout, span)
+        };
         let flooding = self.flooding(&lookup, &group);
         if let Lookup::Begun { caller, .. } = lookup
             && grpc_gets::is_usual(headers)
@@ -256,13 +262,16 @@ impl CachedKeys {
     #[inline(always)]
     fn look_up(
         &self,
+        authorization: Authorization<'_>,
         headers: &HeaderMap,
         group: &str,
         key: &[u8],
         timeout: Option<Duration>,
         span: Option<(SystemTime, Call<'_>)>,
     ) -> Lookup {
-        let Some(reader) = Reader::try_open(&self.calls, headers, group) else { return Lookup::NotBegun };
+        let Some(reader) = Reader::try_open(&self.calls, authorization, group) else {
+            return Lookup::NotBegun;
+        };
         match reader.begin(key, timeout) {
             // The span of a large value is created by the router.
             Ok(Read::Hit(hit)) if hit.entry.value_bytes() < SMALL_BYTES => {

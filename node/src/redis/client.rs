@@ -59,7 +59,10 @@ impl Client {
     pub(super) fn log_in(&mut self, server: &RedisServer, token: &[u8]) -> Result<(), Reply> {
         let caller = server.calls.access().log_in(token).map_err(|denied| match denied {
             Denied::NotReady => Reply::failure(&denied.into()),
-            _ => Reply::error("WRONGPASS invalid username-password pair or user is disabled."),
+            _ => Reply::error(format!(
+                "WRONGPASS invalid username-password pair or user is disabled.{}",
+                denied.hint()
+            )),
         })?;
         self.caller = Some(caller);
         if let Some(tracking) = &self.tracking {

@@ -70,7 +70,9 @@ impl Reply {
     /// resend the whole pipeline, including the writes that have succeeded.
     pub(super) fn failure(error: &CallError) -> Self {
         let kind = match error {
-            CallError::Denied(Denied::Missing) => return Reply::error("NOAUTH Authentication required."),
+            CallError::Denied(Denied::Missing(hint)) => {
+                return Reply::error(format!("NOAUTH Authentication required.{hint}"));
+            }
             CallError::Denied(_) | CallError::FlushForbidden(_) => "NOPERM",
             CallError::Add(AddError::NotANumber) => {
                 return Reply::error("ERR value is not an integer or out of range");

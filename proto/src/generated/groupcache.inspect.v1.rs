@@ -56,6 +56,22 @@ pub struct StatusResponse {
     /// What it has refused since it started, for each reason that has occurred. Releases before 0.8 report none.
     #[prost(message, repeated, tag = "17")]
     pub refusals: ::prost::alloc::vec::Vec<Refusals>,
+    /// The calls that it has served without a valid token. Absent: it has no tokens to compare with, or runs release 0.8.
+    #[prost(message, optional, tag = "18")]
+    pub anonymous_calls: ::core::option::Option<AnonymousCalls>,
+}
+/// AnonymousCalls are the calls that a node has served only because anonymous clients are allowed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AnonymousCalls {
+    /// True if anonymous clients are allowed now.
+    #[prost(bool, tag = "1")]
+    pub allowed: bool,
+    /// As in the metric `groupcache_access_anonymous_total`.
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+    /// Milliseconds since the last one, accurate to a few seconds.
+    #[prost(uint64, tag = "3")]
+    pub age_ms: u64,
 }
 /// Refusals are the calls and connections that a node has refused for one reason.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

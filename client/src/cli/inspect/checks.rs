@@ -10,7 +10,7 @@ use crate::cli::check_list::Verdict::{Failed, Warning};
 use crate::cli::check_list::{Check, Verdict};
 use crate::cli::inspect::responses::NodeResponses;
 use crate::cli::inspect::stats::totals;
-use crate::cli::inspect::{audit, refusals, voters, writes};
+use crate::cli::inspect::{anonymous, audit, refusals, voters, writes};
 use crate::cli::screen::{millis, size, time};
 
 /// Failed Removes older than this are not reported.
@@ -65,6 +65,7 @@ pub(super) fn of(nodes: &NodeResponses<StatusResponse>) -> Vec<Check> {
     ));
     checks.extend(of_ring(&nodes.answers, silent_count));
     checks.push(refusals::check(&nodes.answers));
+    checks.extend(anonymous::check(&nodes.answers));
     checks.extend(voters::checks(&nodes.answers));
     checks.extend(writes::check(&nodes.answers));
     checks.extend(of_groups(&nodes.answers));

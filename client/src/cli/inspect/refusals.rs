@@ -6,8 +6,8 @@ use crate::cli::check_list::Check;
 use crate::cli::check_list::Verdict::Warning;
 use crate::cli::screen::millis;
 
-/// Older refusals are not reported.
-const RECENT_MS: u64 = 15 * 60 * 1000;
+/// Older calls are not reported.
+pub(super) const RECENT_MS: u64 = 15 * 60 * 1000;
 
 pub(super) fn check(nodes: &[StatusResponse]) -> Check {
     let mut findings = Vec::new();

@@ -79,7 +79,13 @@ fn hello(client: &mut Client, server: &RedisServer, words: &[Bytes]) -> Result<R
             _ => return Err(Reply::error("ERR Syntax error in HELLO option")),
         };
     }
-    client.check_token(server).map_err(|_| Reply::error("NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"))?;
+    if let Err(denied) = client.check_token(server) {
+        return Err(Reply::error(format!(
+            "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> \
+             <pass> option can be used to authenticate the client and select the RESP protocol version at the same time{}",
+            denied.hint()
+        )));
+    }
     client.version = version;
     if let Some(name) = name {
         client.name = name;
