@@ -220,8 +220,8 @@ pub struct CacheClusterSpec {
     #[serde(default)]
     pub tls: Tls,
 
-    /// Your own tokens for the data and Redis ports, each with its permissions. If unset, the operator generates a token
-    /// with full access in the Secret `<name>-client`.
+    /// Your own tokens for the data and Redis ports, each with its permissions. If unset, the operator generates a
+    /// token with full access in the Secret `<name>-client`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<Access>,
 

@@ -16,8 +16,8 @@ use crate::{names, ownership};
 /// 190 random bits. Only letters and digits, which need no escaping in a URL, a shell or a properties file.
 const TOKEN_LENGTH: usize = 32;
 
-/// Generates the token if there is none, and updates the addresses. Other keys stay. A cluster with `spec.access` gets no
-/// such Secret.
+/// Generates the token if there is none, and updates the addresses. Other keys stay. A cluster with `spec.access` gets
+/// no such Secret.
 ///
 /// # Errors
 /// If the API server does not respond, or on a write conflict.

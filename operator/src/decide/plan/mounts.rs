@@ -108,7 +108,7 @@ impl Mounts {
         self.folders().map(|(_, folder, flag)| format!("{flag}={folder}"))
     }
 
-    /// Tells the node which Secret to name when it refuses a client. It is not a flag, which an older image would reject.
+    /// Tells the node which Secret to name when it refuses a client. An older image would reject a flag.
     pub(super) fn variable(&self) -> Option<EnvVar> {
         let Some(TokenSecret::Generated(secret)) = &self.tokens else { return None };
         Some(EnvVar {
