@@ -84,8 +84,8 @@ spec:
             properties:
               access:
                 description: |-
-                  Your own tokens for the data and Redis ports, each with its permissions. If unset, the operator generates a token
-                  with full access in the Secret `<name>-client`.
+                  Your own tokens for the data and Redis ports, each with its permissions. If unset, the operator generates a
+                  token with full access in the Secret `<name>-client`.
                 properties:
                   secretName:
                     description: |-
