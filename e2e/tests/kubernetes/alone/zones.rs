@@ -81,6 +81,7 @@ fn call_all_keys(method: &str, address: SocketAddr) -> Result<()> {
 
 /// Runs the load generator as the documented application.
 fn deploy(kubectl: &Kubectl, manifest: &str, host: &str) -> Result<()> {
+    let manifest = manifest.replace("cache-client", client_secret::NAME);
     // Its image does not exist, so no pod starts before the patch.
     kubectl.apply(&manifest.replacen("spec:\n", "spec:\n  replicas: 0\n", 1))?;
     let mut template = json!({"spec": {
@@ -90,11 +91,7 @@ fn deploy(kubectl: &Kubectl, manifest: &str, host: &str) -> Result<()> {
             "name": "shop",
             "image": settings::text("CTL_IMAGE")?,
             "imagePullPolicy": "IfNotPresent",
-            "envFrom": client_secret::env_from(),
-            "args": [
-                format!("--address={NAME}:8080"), "load", "--group=users", format!("--keys={KEYS}"),
-                load::RATE, "--until-signal",
-            ],
+            "args": ["load", "--group=users", format!("--keys={KEYS}"), load::RATE, "--until-signal"],
             "securityContext": {"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}},
         }],
     }});

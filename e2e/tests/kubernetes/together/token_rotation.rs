@@ -19,8 +19,8 @@ const LIMIT: Duration = Duration::from_secs(240);
 const SECOND_KEY: &str = "GROUPCACHE_SECOND_TOKEN";
 const NEW_TOKEN: &str = "theTokenOfTomorrow0123456789";
 
-/// Catches: an operator that overwrites a token of the user, or leaves the old one in the Redis URL; a node that keeps a
-/// token that is gone from the Secret.
+/// Catches: an operator that overwrites a token of the user, or leaves the old one in the Redis URL; a node that keeps
+/// a token that is gone from the Secret.
 #[test]
 fn the_token_is_rotated_without_a_failed_call_and_can_be_revoked() {
     scenario("token_rotation", |kubectl| -> Result<String> {
