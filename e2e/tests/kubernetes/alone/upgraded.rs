@@ -56,6 +56,8 @@ const BATCH_CALLERS: [&str; 6] =
 /// The `dataFrom` that admits whom the previous release admitted by default.
 const EVERYONE: &str = r#"[{"namespaceSelector":{}},{"ipBlock":{"cidr":"0.0.0.0/0"}}]"#;
 const LIMIT: Duration = Duration::from_secs(60);
+/// A cluster begins only when the canary, which may be any of the three, is complete.
+const ROLLOUT_LIMIT: Duration = Duration::from_secs(600);
 
 /// Catches: a ledger, a certificate or an object that one of the releases cannot read; a message between nodes that one
 /// of them misunderstands; key-value entries that one release cannot copy from the other; a direct write that skips
@@ -206,7 +208,11 @@ impl Upgrade<'_> {
         let summary = self.workload.during(what, || {
             change()?;
             for ((cluster, nodes), pods) in clusters.iter().zip(&before) {
-                cluster.wait_all_replaced(pods)?;
+                wait::until("new pods", ROLLOUT_LIMIT, || {
+                    let now = cluster.pods()?;
+                    ensure!(now.iter().all(|pod| pods.iter().all(|old| old.uid != pod.uid)), "{now:?}");
+                    Ok(())
+                })?;
                 cluster.wait_complete(*nodes)?;
             }
             Ok(())

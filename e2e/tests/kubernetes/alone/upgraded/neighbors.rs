@@ -33,7 +33,8 @@ pub(super) struct Neighbors {
 
 impl Neighbors {
     pub(super) fn create(sources: &Sources) -> Result<Self> {
-        let spec = ClusterSpec { replicas: NODES, bound_seconds: 2, cpu: "10m", ..sources.spec() };
+        // With a smaller share of a busy CPU than the main cluster has, they would shed calls.
+        let spec = ClusterSpec { replicas: NODES, bound_seconds: 2, cpu: "100m", ..sources.spec() };
         let guarded = Namespace::create("upgraded_guarded")?;
         guarded.kubectl.apply(&secret("tokens", "shop").to_string())?;
         // The application's Secret has the name that the operator would choose.
