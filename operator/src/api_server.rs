@@ -127,6 +127,12 @@ impl ServerState {
             },
             _ if parts[0] == self.refused => failure(StatusCode::UNPROCESSABLE_ENTITY, "Invalid"),
             (&Method::POST, ["pods", name, "eviction"]) => {
+                // Without the precondition, a real server evicts whichever pod has the name by now.
+                let uid = body["deleteOptions"]["preconditions"]["uid"].as_str().expect("a precondition");
+                if self.objects.get(&format!("pods/{name}")).is_some_and(|pod| pod["metadata"]["uid"] != uid)
+                {
+                    return failure(StatusCode::CONFLICT, "Conflict");
+                }
                 self.evicted.push((*name).to_owned());
                 (StatusCode::CREATED, json!({"kind": "Status", "status": "Success"}))
             }

@@ -2,8 +2,11 @@
 
 use groupcache_crds::CacheCluster;
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
+use k8s_openapi::api::policy::v1::Eviction;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, ObjectMeta, Preconditions};
 use kube::ResourceExt;
-use kube::api::{EvictParams, Preconditions};
+use kube::api::PostParams;
+use kube::core::Status;
 use kube::runtime::events::{Event, EventType};
 
 use crate::context::Context;
@@ -32,11 +35,10 @@ pub async fn next(
         return Err(kube::Error::Service(why.into()));
     }
     let pods = names::api::<Pod>(&context.client, cluster);
-    let mut params = EvictParams::default();
-    // The uid precondition protects a newer pod of the same name.
-    params.delete_options.get_or_insert_default().preconditions =
-        Some(Preconditions { uid: Some(pod.uid.clone()), resource_version: None });
-    match pods.evict(&pod.name, &params).await {
+    // `Api::evict` misspells the field of the options, so the API server would ignore the precondition.
+    let eviction = eviction(pod);
+    match pods.create_subresource::<_, Status>("eviction", &pod.name, &PostParams::default(), &eviction).await
+    {
         Ok(_) => {
             context.metrics.count_eviction();
             let note = format!("{} has an outdated pod template and is being replaced", pod.name);
@@ -53,6 +55,18 @@ pub async fn next(
         }
         Err(kube::Error::Api(status)) => Ok(refusal(&pod.name, status.code, &status.message)),
         Err(error) => Err(error),
+    }
+}
+
+/// The uid precondition protects a newer pod of the same name.
+fn eviction(pod: &PodFacts) -> Eviction {
+    let preconditions = Preconditions { uid: Some(pod.uid.clone()), resource_version: None };
+    Eviction {
+        metadata: ObjectMeta { name: Some(pod.name.clone()), ..ObjectMeta::default() },
+        delete_options: Some(DeleteOptions {
+            preconditions: Some(preconditions),
+            ..DeleteOptions::default()
+        }),
     }
 }
 
