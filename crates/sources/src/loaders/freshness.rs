@@ -158,13 +158,11 @@ pub(crate) fn date(headers: &HeaderMap, name: impl AsHeaderName) -> Option<Syste
     httpdate::parse_http_date(headers.get(name)?.to_str().ok()?).ok()
 }
 
-/// The elements of a list header; values that are not text count as empty.
+/// The elements of a list header. Each ends at its first byte that is not text, which must not hide the others.
 pub(crate) fn elements(headers: &HeaderMap, name: impl AsHeaderName) -> impl Iterator<Item = &str> {
-    headers
-        .get_all(name)
-        .iter()
-        .flat_map(|value| value.to_str().unwrap_or_default().split(','))
-        .map(str::trim)
+    let values = headers.get_all(name).iter();
+    let elements = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+    elements.map(|element| element.utf8_chunks().next().map_or("", |chunk| chunk.valid().trim()))
 }
 
 /// Parses whole seconds. A number that is too large counts as the longest duration.
@@ -245,6 +243,14 @@ pub(crate) mod tests {
         }
         for nonsense in ["soon", "-5", "", "+5", "1.5"] {
             assert_eq!(ttl_of(&format!("cache-control: max-age={nonsense}"), None), Some(0), "{nonsense}");
+        }
+    }
+
+    #[test]
+    fn a_byte_that_is_not_ascii_hides_no_directive() {
+        for value in [&b"no-store, x=\"caf\xe9\""[..], "x=\"café\", private".as_bytes(), b"no-store\xa0"] {
+            let headers = HeaderMap::from_iter([(CACHE_CONTROL, HeaderValue::from_bytes(value).unwrap())]);
+            assert_eq!(ttl(&headers, MINUTE), Some(Duration::ZERO), "{headers:?}");
         }
     }
 
