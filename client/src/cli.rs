@@ -85,9 +85,10 @@ pub fn exit_code(program: &str, shared: &SharedArgs, result: anyhow::Result<Outc
     }
 }
 
-/// A node also refuses a Flush that the group forbids, and no token changes that.
+/// No token changes a Flush that the group forbids, or the refusal of a node that has no tokens.
 fn is_about_token(error: &anyhow::Error) -> bool {
-    matches!(call_error(error), Some(GetError::NotAllowed(message)) if message.contains("token"))
+    let Some(GetError::NotAllowed(message)) = call_error(error) else { return false };
+    message.contains("token") && !message.contains("has no tokens")
 }
 
 /// Finds the failure of a call in the error type of any command.

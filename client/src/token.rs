@@ -110,7 +110,8 @@ impl fmt::Debug for Token {
 
 fn read(path: &Path) -> Result<MetadataValue<Ascii>, TokenError> {
     let failed = |error: std::io::Error| TokenError::File { file: path.to_owned(), why: error.to_string() };
-    header(&std::fs::read_to_string(path).map_err(failed)?)
+    // Editors on Windows add a byte order mark.
+    header(std::fs::read_to_string(path).map_err(failed)?.trim_start_matches('\u{feff}'))
 }
 
 fn header(text: &str) -> Result<MetadataValue<Ascii>, TokenError> {
@@ -132,7 +133,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_changed_file_is_read_again_and_an_unreadable_one_is_ignored() {
         let path = std::env::temp_dir().join(format!("groupcache-token-{}", std::process::id()));
-        std::fs::write(&path, "first\n").unwrap();
+        std::fs::write(&path, "\u{feff}first\r\n").unwrap();
         let token = Token::file(&path).unwrap();
         assert_eq!(token.header(), "Bearer first");
         std::fs::write(&path, "second").unwrap();

@@ -7,7 +7,7 @@ use groupcache_group::group::Settings;
 use groupcache_group::loader::{Loader, NoLoader};
 use groupcache_group::peer::Peers;
 use groupcache_group::view::View;
-use groupcache_member::configuration::{LoaderSettings, ValidConfiguration};
+use groupcache_member::configuration::{AccessPolicy, LoaderSettings, Token, ValidConfiguration};
 use groupcache_member::memory::{Memory, MemoryAccount};
 use groupcache_member::peers::PeerClient;
 use groupcache_member::program::{Groups, OwnGroups, Program};
@@ -51,6 +51,8 @@ pub(crate) struct NodeProgram {
     pub(crate) clients: Arc<ClientQueue>,
     pub(crate) shedder: Arc<Shedder>,
     pub(crate) access: Access,
+    /// The rules in the file of a node with `--join`. The ring has none until most members have such a file.
+    own_rules: Option<Vec<Token>>,
     pub(crate) go: Arc<GoPeers>,
     pub(crate) redis_group: DatabaseGroups,
     /// The certificate of the ports for applications; `None`: they do not use TLS.
@@ -88,6 +90,7 @@ impl NodeProgram {
                 }
                 None => Access::open(),
             },
+            own_rules: own_rules(config),
             go: GoPeers::new(metrics.go.clone(), metrics.member.peers.clone()),
             redis_group: DatabaseGroups::default(),
             data_certificate: encrypted::certificate(config)?,
@@ -108,10 +111,19 @@ impl NodeProgram {
     }
 }
 
+fn own_rules(config: &Config) -> Option<Vec<Token>> {
+    let configuration = config.member.join.as_ref()?.configuration.as_ref()?;
+    let access = groupcache_control::configuration::settings(configuration).ok()?.access?;
+    Some(access.tokens)
+}
+
 impl Program for NodeProgram {
     fn configure(&self, configuration: ValidConfiguration, view: &View) -> Groups {
         // Apply the rules before the groups, so that no group ever serves an unauthorized caller.
-        self.access.set_rules(configuration.access);
+        self.access.set_rules(match (configuration.access, &self.own_rules) {
+            (AccessPolicy::Unspecified, Some(rules)) => AccessPolicy::Rules(rules.clone()),
+            (policy, _) => policy,
+        });
         self.access.set_pending_groups(configuration.pending_groups);
         self.access.forbid_flush(configuration.flush_forbidden);
         self.go.update(configuration.go_peers, view);

@@ -19,7 +19,7 @@ use crate::tls::Tls;
 use crate::token::Token;
 
 /// Follows the message of a node that has refused the token, or a call without one.
-pub(crate) const TOKEN_HINT: &str = "; set the token with GROUPCACHE_TOKEN or --token-file";
+pub(crate) const TOKEN_HINT: &str = "; this command sends the token in --token-file or GROUPCACHE_TOKEN";
 
 /// The groupcache command-line client: read and write keys, inspect a cluster, and generate load.
 #[derive(Debug, Parser)]

@@ -6,12 +6,15 @@ pub const MAX_BYTES: usize = 4096;
 /// Minimum token length. A shorter token could be guessed.
 pub const MIN_BYTES: usize = 16;
 
-/// Reads a token from a file or Secret, ignoring the trailing newline that editors and shells add.
+/// Reads a token from a file or Secret, ignoring the byte order mark and the newline that editors and shells add.
 ///
 /// # Errors
 /// Why the token is invalid. The message never contains the token.
 pub fn of(text: &[u8]) -> Result<&[u8], String> {
-    let token = text.trim_ascii_end();
+    if text.starts_with(b"\xff\xfe") || text.starts_with(b"\xfe\xff") {
+        return Err("it is saved as UTF-16; save it as UTF-8".to_owned());
+    }
+    let token = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text).trim_ascii_end();
     if token.is_empty() {
         return Err("it is empty".to_owned());
     }
@@ -40,6 +43,8 @@ mod tests {
     #[test]
     fn a_final_line_end_is_ignored_and_invalid_tokens_have_a_message() {
         assert_eq!(of(b"0123456789abcdef-._~+/==\n"), Ok(&b"0123456789abcdef-._~+/=="[..]));
+        assert_eq!(of("\u{feff}0123456789abcdef\r\n".as_bytes()), Ok(&b"0123456789abcdef"[..]));
+        assert!(of(b"\xff\xfe0\x001\x00").is_err_and(|error| error.contains("UTF-16")));
         for (text, message) in
             [("\n", "empty"), ("tooshort", "16 to 4096"), ("0123456789 0123456789", "can have only")]
         {

@@ -18,7 +18,8 @@ pub enum Denied {
     Missing(SecretHint),
     /// The token is malformed.
     #[error(
-        "invalid Authorization header: send exactly one, as Bearer TOKEN or with the token as the password of Basic{0}"
+        "invalid Authorization header: send exactly one, as Bearer TOKEN or with the token as the password of Basic; \
+         a token has no spaces, quotes or line endings{0}"
     )]
     Malformed(SecretHint),
     /// The token is unknown.

@@ -91,6 +91,7 @@ impl TokenCheck {
                 if !missing.is_empty() {
                     tracing::warn!(
                         missing = missing.join(", "),
+                        found = ?tokens,
                         faults = tokens.errors.join("; "),
                         "these tokens are missing or invalid, so their rules have no effect"
                     );

@@ -55,7 +55,10 @@ impl ConfigFile {
         match (self.configuration.access.is_some(), flags.tokens) {
             (true, false) => bail!("--config has access rules: --token-dir must say where the tokens are"),
             (false, true) => {
-                bail!("--token-dir is given: --config must say what each token allows, as \"access\"")
+                bail!(
+                    "--token-dir is given: --config must say what each token allows, as \"access\". For the file \
+                     shop: access: {{secretName: tokens, tokens: [{{name: shop, verbs: [Get, Set, Remove]}}]}}"
+                )
             }
             _ => {}
         }

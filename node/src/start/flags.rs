@@ -343,8 +343,9 @@ impl Args {
         ensure!(
             is_closed || self.allow_anonymous_peers || self.is_run_by_operator(),
             "everyone who can reach the cluster port {address} could read and replace all values: give all nodes the \
-             same --key-file (with --members or --join) or certificates with --tls-dir, set --cluster-address to a \
-             loopback address, or accept the risk with --allow-anonymous-peers"
+             same --key-file (with --members or --join; `openssl rand -hex 32` makes a key) or certificates with \
+             --tls-dir, set --cluster-address to a loopback address, or accept the risk with \
+             --allow-anonymous-peers"
         );
         Ok(())
     }

@@ -248,3 +248,43 @@ async fn members_with_a_key_call_each_other_and_refuse_a_caller_without_it() {
     assert_eq!(answer.source(), Origin::Peer);
     cluster_client(&nodes[1]).describe(DescribeRequest::default()).await.unwrap_err();
 }
+
+/// Fails if the first node that is restarted with tokens refuses every client until the others have followed.
+#[tokio::test]
+async fn a_node_with_tokens_uses_its_own_rules_while_the_ring_has_none() {
+    const TOKEN: &str = "shop-0123456789abcdef";
+    let source = Source::start().await;
+    let mut spec = json!({
+        "resources": {"limits": {"memory": "256Mi"}},
+        "invalidation": {"stalenessBoundSeconds": 2},
+        "groups": [{"name": "users"}],
+        "loaders": [{"name": "source", "grpc": {"target": source.address}, "timeoutMilliseconds": 10_000}],
+    });
+    let open = file_with(&spec.to_string());
+    spec["access"] = json!({"secretName": "tokens", "tokens": [{"name": "shop", "verbs": ["Get"]}]});
+    let closed = file_with(&spec.to_string());
+    let folder = tempfile::tempdir().unwrap();
+    let key = folder.path().join("key");
+    std::fs::write(&key, "the key of this ring").unwrap();
+    let tokens = tempfile::tempdir().unwrap();
+    std::fs::write(tokens.path().join("shop"), TOKEN).unwrap();
+
+    let ring = [Ports::free().unwrap(), Ports::free().unwrap()];
+    let mut with_tokens = ring[1].flags("b", closed.path());
+    with_tokens.push(format!("--token-dir={}", tokens.path().display()));
+    let mut nodes = Vec::new();
+    for own_flags in [ring[0].flags("a", open.path()), with_tokens] {
+        let mut flags = vec!["groupcache-node".to_owned(), format!("--join={}", ring[0].cluster)];
+        flags.push(format!("--key-file={}", key.display()));
+        flags.extend(own_flags);
+        let mut config = Args::parse_from(flags).into_config().unwrap();
+        config.member.idle_timeout = crate::support::config("a").member.idle_timeout;
+        let node = start(config).await;
+        node.readiness().ready().await;
+        nodes.push(node);
+    }
+
+    let bearer = format!("authorization: Bearer {TOKEN}\r\n");
+    assert_eq!(statuses(&http(nodes[1].data, "GET", KEY, &bearer).await), ["200"]);
+    assert_eq!(statuses(&http(nodes[1].data, "GET", KEY, "").await), ["401"]);
+}

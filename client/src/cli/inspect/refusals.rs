@@ -23,7 +23,7 @@ pub(super) fn check(nodes: &[StatusResponse]) -> Check {
         }
     }
     Check::new(
-        ["no call was refused in the last 15 minutes", "calls were refused in the last 15 minutes"],
+        ["no call met a limit in the last 15 minutes", "calls were refused in the last 15 minutes"],
         Warning,
         findings,
         "see docs/operations/resource-limits.md#calls-that-are-refused; the counts are since each node started",
