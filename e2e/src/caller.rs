@@ -41,8 +41,6 @@ impl From<SocketAddr> for Address {
 #[derive(Debug)]
 pub struct Caller {
     address: Address,
-    /// Sent with every request, if set.
-    token: Option<&'static str>,
     connection: Option<Connection>,
 }
 
@@ -50,13 +48,7 @@ impl Caller {
     /// A caller of this node.
     #[must_use]
     pub fn of(address: impl Into<Address>) -> Self {
-        Self::with_token(address, None)
-    }
-
-    /// A caller of this node that sends a token, if there is one.
-    #[must_use]
-    pub fn with_token(address: impl Into<Address>, token: Option<&'static str>) -> Self {
-        Self { address: address.into(), token, connection: None }
+        Self { address: address.into(), connection: None }
     }
 
     /// Sends a request without a body and returns status and body; `time` is the limit for the response.
@@ -68,8 +60,7 @@ impl Caller {
             Some(connection) => connection,
             None => Connection::open(self.address.now(), CONNECT, LIMIT)?,
         };
-        let token = self.token.map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default();
-        let headers = format!("{token}groupcache-timeout-ms: {}\r\n", time.as_millis());
+        let headers = format!("groupcache-timeout-ms: {}\r\n", time.as_millis());
         connection.send(method, target, &headers, "")?;
         let response = connection.receive()?;
         if !connection.is_closing() {

@@ -42,8 +42,6 @@ pub struct Workload {
     pub burst: usize,
     /// The pause between a response and the next call; with zero, callers run at full speed.
     pub pause: Duration,
-    /// The token of every call, if nodes require one.
-    pub token: Option<&'static str>,
 }
 
 /// A running check.
@@ -214,8 +212,7 @@ impl CheckState {
         (key, seed): (usize, usize),
         load: Workload,
     ) {
-        let caller = |node: &Address| Caller::with_token(node.clone(), load.token);
-        let mut callers: Vec<Caller> = nodes.iter().map(caller).collect();
+        let mut callers: Vec<Caller> = nodes.iter().cloned().map(Caller::of).collect();
         // A remover moves to the next node only after a failure, so one of a key's removers is always at a running
         // node.
         let name = format!("key-{key}");
@@ -248,7 +245,7 @@ impl CheckState {
     }
 
     fn read(&self, node: &Address, group: &str, keys: &[usize], seed: usize, load: Workload) {
-        let mut caller = Caller::with_token(node.clone(), load.token);
+        let mut caller = Caller::of(node.clone());
         let mut at = seed;
         let mut round = seed;
         while !self.stopped.load(Ordering::Relaxed) {

@@ -23,7 +23,7 @@ const FILL_LIMIT: Duration = Duration::from_secs(900);
 const HITS_LIMIT: Duration = Duration::from_secs(60);
 /// The calls of the checker. They are few, because the scenario shares its CPUs with all of Kubernetes.
 const CHECK_LOAD: Workload =
-    Workload { keys: 4, removers: 1, readers: 1, burst: 1, pause: Duration::from_millis(20), token: None };
+    Workload { keys: 4, removers: 1, readers: 1, burst: 1, pause: Duration::from_millis(20) };
 /// The same workload with longer pauses.
 const SLOW_CHECK_LOAD: Workload = Workload { pause: Duration::from_millis(100), ..CHECK_LOAD };
 

@@ -20,7 +20,7 @@ const NODES: usize = 3;
 const CUT_NODE: usize = 2;
 /// With pauses: otherwise the callers starve the nodes of CPU on a busy machine, and Gets time out.
 const LOAD: Workload =
-    Workload { keys: 16, removers: 1, readers: 4, burst: 1, pause: Duration::from_millis(20), token: None };
+    Workload { keys: 16, removers: 1, readers: 4, burst: 1, pause: Duration::from_millis(20) };
 /// Long enough for a load to overlap Removes.
 const LOAD_TIME: Duration = Duration::from_millis(5);
 /// The staleness bound. It is short, so that read leases expire within seconds, but longer than a busy machine delays a

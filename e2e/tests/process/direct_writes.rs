@@ -26,7 +26,7 @@ pub(crate) const GROUP: &str = "counters";
 
 /// The group is write-heavy, so only bursts make hot copies at other nodes than the replicas.
 pub(crate) const LOAD: Workload =
-    Workload { keys: 40, removers: 1, readers: 15, burst: 10, pause: Duration::from_secs(1), token: None };
+    Workload { keys: 40, removers: 1, readers: 15, burst: 10, pause: Duration::from_secs(1) };
 
 /// Direct writes begin a minute after the last change of the membership, and a busy host may cause further changes.
 pub(crate) const LIMIT: Duration = Duration::from_secs(240);

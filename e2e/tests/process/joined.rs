@@ -18,7 +18,7 @@ use groupcache_e2e::wait;
 
 const NODES: usize = 3;
 const LOAD: Workload =
-    Workload { keys: 16, removers: 2, readers: 4, burst: 1, pause: Duration::from_millis(2), token: None };
+    Workload { keys: 16, removers: 2, readers: 4, burst: 1, pause: Duration::from_millis(2) };
 /// Long enough for a load to overlap Removes.
 const LOAD_TIME: Duration = Duration::from_millis(5);
 /// The duration of the partition: longer than the other nodes need to change the ring.

@@ -36,7 +36,7 @@ fn check_with(source: &CountingSource, name: &'static str, count: usize) -> Resu
     let scenario = Scenario::begin(name);
     let mut nodes = Nodes::start_with(name, count, &source.configuration(BOUND))?;
     let data: Vec<SocketAddr> = nodes.data();
-    let load = Workload { keys: 16, removers: 2, readers: 4, burst: 1, pause: Duration::ZERO, token: None };
+    let load = Workload { keys: 16, removers: 2, readers: 4, burst: 1, pause: Duration::ZERO };
     let check = Check::begin(source, &data, "counters", load);
     let started = Instant::now();
     let duration = settings::number("SECONDS").map_or(Duration::ZERO, Duration::from_secs);

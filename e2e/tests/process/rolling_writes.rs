@@ -22,7 +22,7 @@ use crate::joined::wait_for_owners;
 
 const NODES: usize = 3;
 const LOAD: Workload =
-    Workload { keys: 4, removers: 1, readers: 1, burst: 1, pause: Duration::from_millis(20), token: None };
+    Workload { keys: 4, removers: 1, readers: 1, burst: 1, pause: Duration::from_millis(20) };
 
 fn wait_for_all(nodes: &Nodes) -> Result<()> {
     wait_for_owners(nodes, NODES, &[0, 1, 2])?;

@@ -33,7 +33,7 @@ mod gossip;
 const NODES: usize = 3;
 /// Few callers, because more would only queue for the CPU. On a slow host, nodes would then refuse calls as overload.
 const LOAD: Workload =
-    Workload { keys: 4, removers: 1, readers: 1, burst: 1, pause: Duration::from_millis(5), token: None };
+    Workload { keys: 4, removers: 1, readers: 1, burst: 1, pause: Duration::from_millis(5) };
 /// Long enough for a load to overlap Removes.
 const LOAD_TIME: Duration = Duration::from_millis(5);
 /// With longer pauses, to leave CPU time for the other checks.

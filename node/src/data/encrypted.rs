@@ -68,7 +68,7 @@ pub(crate) fn certificate(config: &Config) -> anyhow::Result<Option<Reloader<Ser
     let Some(folder) = &config.data_tls_dir else {
         if config.token_dir.is_some() {
             tracing::warn!(
-                "tokens are sent unencrypted and can be intercepted; --data-tls-dir makes the data port use TLS"
+                "tokens are sent unencrypted and can be intercepted; enable TLS with spec.tls.data, or --data-tls-dir"
             );
         }
         return Ok(None);
