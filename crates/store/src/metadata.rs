@@ -35,6 +35,11 @@ enum Field {
     StaleWhileRevalidate,
     StaleIfError,
     SourceAge,
+    /// It is empty.
+    Private,
+    Vary,
+    CdnLimits,
+    SurrogateLimits,
     /// Stands for the tags. It is empty, or [`INVALID_TAGS`].
     UnknownTags,
     Tag,
@@ -42,6 +47,17 @@ enum Field {
 
 /// The source has sent tags that cannot be stored.
 const INVALID_TAGS: &[u8] = &[1];
+
+/// The time limits that one header of a response states.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TimeLimits {
+    /// See [`Metadata::max_age`].
+    pub max_age: Option<Duration>,
+    /// See [`Metadata::stale_while_revalidate`].
+    pub stale_while_revalidate: Option<Duration>,
+    /// See [`Metadata::stale_if_error`].
+    pub stale_if_error: Option<Duration>,
+}
 
 /// Why a text cannot be stored as metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -74,7 +90,7 @@ impl Metadata {
         self.0.is_none()
     }
 
-    /// The bytes that the fields take, less than 1 KiB without the tags.
+    /// The bytes that the fields take, at most about 1 KiB without the tags.
     #[inline]
     #[must_use]
     pub fn len(&self) -> usize {
@@ -135,6 +151,33 @@ impl Metadata {
     #[must_use]
     pub fn source_age(&self) -> Duration {
         self.time(Field::SourceAge).unwrap_or_default()
+    }
+
+    /// The limits of `CDN-Cache-Control`. The cache only keeps them for the loader, because a 304 need not repeat them.
+    #[must_use]
+    pub fn cdn_limits(&self) -> TimeLimits {
+        self.limits(Field::CdnLimits)
+    }
+
+    /// Like [`Metadata::cdn_limits`], for `Surrogate-Control`.
+    #[must_use]
+    pub fn surrogate_limits(&self) -> TimeLimits {
+        self.limits(Field::SurrogateLimits)
+    }
+
+    /// True if the source meant the value for one caller. It is not cached, and the other Gets that have waited for it
+    /// load their own.
+    #[inline]
+    #[must_use]
+    pub fn is_private(&self) -> bool {
+        self.field(Field::Private).is_some()
+    }
+
+    /// The request headers on which the source's response depends, in the form that the HTTP loader gives them.
+    #[inline]
+    #[must_use]
+    pub fn vary(&self) -> Option<&str> {
+        self.text(Field::Vary)
     }
 
     /// The tags by which the value can be invalidated.
@@ -270,6 +313,29 @@ impl Metadata {
         self.set_time(Field::SourceAge, (!age.is_zero()).then_some(age));
     }
 
+    /// Sets [`Metadata::cdn_limits`].
+    pub fn set_cdn_limits(&mut self, limits: TimeLimits) {
+        self.set_limits(Field::CdnLimits, limits);
+    }
+
+    /// Sets [`Metadata::surrogate_limits`].
+    pub fn set_surrogate_limits(&mut self, limits: TimeLimits) {
+        self.set_limits(Field::SurrogateLimits, limits);
+    }
+
+    /// Sets or clears [`Metadata::is_private`].
+    pub fn set_private(&mut self, is_private: bool) {
+        self.set(Field::Private, is_private.then_some(&[]));
+    }
+
+    /// Sets [`Metadata::vary`].
+    ///
+    /// # Errors
+    /// See [`MetadataError`]. Nothing is changed.
+    pub fn set_vary(&mut self, names: impl AsRef<[u8]>) -> Result<(), MetadataError> {
+        self.set_text(Field::Vary, "list of varying headers", names.as_ref())
+    }
+
     /// The metadata whose [`Metadata::encoded`] form the store has kept.
     #[doc(hidden)]
     #[must_use]
@@ -301,6 +367,25 @@ impl Metadata {
 
     fn time(&self, field: Field) -> Option<Duration> {
         Some(Duration::from_millis(u64::from_le_bytes(self.field(field)?.try_into().ok()?)))
+    }
+
+    /// Limits are encoded as nested fields.
+    fn limits(&self, field: Field) -> TimeLimits {
+        let Some(bytes) = self.field(field) else { return TimeLimits::default() };
+        let nested = Metadata::from_encoded(Bytes::copy_from_slice(bytes));
+        TimeLimits {
+            max_age: nested.max_age(),
+            stale_while_revalidate: nested.stale_while_revalidate(),
+            stale_if_error: nested.stale_if_error(),
+        }
+    }
+
+    fn set_limits(&mut self, field: Field, limits: TimeLimits) {
+        let mut nested = Metadata::NONE;
+        nested.set_max_age(limits.max_age);
+        nested.set_stale_while_revalidate(limits.stale_while_revalidate);
+        nested.set_stale_if_error(limits.stale_if_error);
+        self.set(field, nested.0.as_deref());
     }
 
     fn set_text(&mut self, field: Field, name: &'static str, text: &[u8]) -> Result<(), MetadataError> {
@@ -401,6 +486,10 @@ impl Debug for Metadata {
             .field("stale_while_revalidate", &self.stale_while_revalidate())
             .field("stale_if_error", &self.stale_if_error())
             .field("source_age", &self.source_age())
+            .field("is_private", &self.is_private())
+            .field("vary", &self.vary())
+            .field("cdn_limits", &self.cdn_limits())
+            .field("surrogate_limits", &self.surrogate_limits())
             .field("tags", &(!self.has_unknown_tags()).then(|| self.tags().collect::<Vec<_>>()))
             .finish()
     }
@@ -469,6 +558,20 @@ mod tests {
         cleared.set_max_age(MINUTE);
         cleared.set_max_age(None);
         assert!(cleared.is_empty() && cleared == Metadata::NONE);
+    }
+
+    #[test]
+    fn the_limits_of_each_header_are_kept_apart_and_take_no_space_if_there_are_none() {
+        let cdn = TimeLimits { max_age: MINUTE, stale_while_revalidate: None, stale_if_error: MINUTE };
+        let surrogate = TimeLimits { stale_while_revalidate: Some(Duration::ZERO), ..TimeLimits::default() };
+        let mut metadata = Metadata::default();
+        metadata.set_surrogate_limits(surrogate);
+        metadata.set_cdn_limits(cdn);
+        assert_eq!((metadata.cdn_limits(), metadata.surrogate_limits()), (cdn, surrogate));
+        assert!(metadata.max_age().is_none() && metadata.stored_tags().is_empty());
+        metadata.set_cdn_limits(TimeLimits::default());
+        metadata.set_surrogate_limits(TimeLimits::default());
+        assert!(metadata.is_empty());
     }
 
     #[test]

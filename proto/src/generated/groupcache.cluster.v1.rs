@@ -597,6 +597,9 @@ pub struct SourceStatus {
     /// How long the source has asked its callers to wait, in milliseconds.
     #[prost(uint64, optional, tag = "4")]
     pub retry_after_ms: ::core::option::Option<u64>,
+    /// As in Metadata, for an answer about the key.
+    #[prost(bool, tag = "5")]
+    pub is_private: bool,
 }
 /// What the source says about an entry. Texts have at most 255 bytes of printable ASCII, and are empty if unknown. The
 /// receiver ignores invalid ones.
@@ -623,6 +626,29 @@ pub struct Metadata {
     /// The tags by which the entry can be purged, within the limits in SetRequest.tags of the client API.
     #[prost(string, repeated, tag = "8")]
     pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The limits of CDN-Cache-Control and Surrogate-Control, which still apply after a 304 without that header. The
+    /// fields 5 to 7 include them. Release 0.8 ignores these two.
+    #[prost(message, optional, tag = "9")]
+    pub cdn_limits: ::core::option::Option<TimeLimits>,
+    #[prost(message, optional, tag = "10")]
+    pub surrogate_limits: ::core::option::Option<TimeLimits>,
+    /// True if the value is for one caller. The receiver fetches again for each other Get that has waited for it.
+    #[prost(bool, tag = "11")]
+    pub is_private: bool,
+    /// The request headers on which the source's response depends: names in lowercase, separated by commas. If the loader
+    /// has sent the header, `=` and the XXH64 of its value follow, in 16 hexadecimal digits. `*`: all headers.
+    #[prost(string, tag = "12")]
+    pub vary: ::prost::alloc::string::String,
+}
+/// The time limits that one header of a response states, in milliseconds. Absent: it states none.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TimeLimits {
+    #[prost(uint64, optional, tag = "1")]
+    pub max_age_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "2")]
+    pub stale_while_revalidate_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "3")]
+    pub stale_if_error_ms: ::core::option::Option<u64>,
 }
 /// FetchManyRequest asks for several keys of one owner.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

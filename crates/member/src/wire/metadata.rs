@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use groupcache_group::loader::SourceStatus;
-use groupcache_group::metadata::Metadata;
+use groupcache_group::metadata::{Metadata, TimeLimits};
 use groupcache_proto::cluster as wire;
 
 use crate::wire::millis;
@@ -20,6 +20,10 @@ pub(super) fn metadata_to_wire(metadata: &Metadata) -> Option<Box<wire::Metadata
             stale_while_revalidate_ms: metadata.stale_while_revalidate().map(millis),
             stale_if_error_ms: metadata.stale_if_error().map(millis),
             tags: metadata.tags().map(str::to_owned).collect(),
+            is_private: metadata.is_private(),
+            vary: text(metadata.vary()),
+            cdn_limits: limits_to_wire(metadata.cdn_limits()),
+            surrogate_limits: limits_to_wire(metadata.surrogate_limits()),
         })
     })
 }
@@ -40,10 +44,34 @@ pub(super) fn metadata_from_wire(wire: Option<Box<wire::Metadata>>, tags_known: 
     metadata.set_max_age(wire.max_age_ms.map(Duration::from_millis));
     metadata.set_stale_while_revalidate(wire.stale_while_revalidate_ms.map(Duration::from_millis));
     metadata.set_stale_if_error(wire.stale_if_error_ms.map(Duration::from_millis));
+    if let Some(limits) = wire.cdn_limits {
+        metadata.set_cdn_limits(limits_from_wire(limits));
+    }
+    if let Some(limits) = wire.surrogate_limits {
+        metadata.set_surrogate_limits(limits_from_wire(limits));
+    }
+    metadata.set_private(wire.is_private);
+    metadata.set_vary(&wire.vary).ok();
     if tags_known {
         metadata.set_source_tags(&wire.tags);
     }
     metadata
+}
+
+fn limits_to_wire(limits: TimeLimits) -> Option<wire::TimeLimits> {
+    (limits != TimeLimits::default()).then(|| wire::TimeLimits {
+        max_age_ms: limits.max_age.map(millis),
+        stale_while_revalidate_ms: limits.stale_while_revalidate.map(millis),
+        stale_if_error_ms: limits.stale_if_error.map(millis),
+    })
+}
+
+fn limits_from_wire(wire: wire::TimeLimits) -> TimeLimits {
+    TimeLimits {
+        max_age: wire.max_age_ms.map(Duration::from_millis),
+        stale_while_revalidate: wire.stale_while_revalidate_ms.map(Duration::from_millis),
+        stale_if_error: wire.stale_if_error_ms.map(Duration::from_millis),
+    }
 }
 
 pub(super) fn status_to_wire(status: &SourceStatus) -> Option<Box<wire::SourceStatus>> {
@@ -53,6 +81,7 @@ pub(super) fn status_to_wire(status: &SourceStatus) -> Option<Box<wire::SourceSt
             http_status: status.http_status.unwrap_or_default().into(),
             location: status.location.as_deref().filter(|text| is_location(text)).unwrap_or_default().into(),
             retry_after_ms: status.retry_after.map(millis),
+            is_private: status.is_private,
         })
     })
 }
@@ -64,6 +93,7 @@ pub(super) fn status_from_wire(wire: Option<Box<wire::SourceStatus>>) -> SourceS
     status.http_status = http_status(wire.http_status);
     status.location = is_location(&wire.location).then(|| wire.location.as_str().into());
     status.retry_after = wire.retry_after_ms.map(Duration::from_millis);
+    status.is_private = wire.is_private;
     status
 }
 

@@ -2,7 +2,7 @@
 
 use groupcache_group::group::{Served, Source};
 use groupcache_group::loader::{LoadError, SourceError, SourceStatus};
-use groupcache_group::metadata::Metadata;
+use groupcache_group::metadata::{Metadata, TimeLimits};
 use groupcache_group::named::GroupName;
 use groupcache_group::peer::{
     ClientCopies, ClientCopiesRequest, FetchOutcome, HeartbeatOutcome, HeartbeatReply, KeyPositions,
@@ -202,6 +202,11 @@ async fn values_and_negative_entries_keep_their_metadata() {
     metadata.set_max_age(Some(Duration::from_secs(1)));
     metadata.set_stale_while_revalidate(Some(Duration::ZERO));
     metadata.set_stale_if_error(Some(Duration::from_secs(3)));
+    let [max_age, stale_while_revalidate, stale_if_error] = [4, 0, 5].map(|it| Some(Duration::from_secs(it)));
+    metadata.set_cdn_limits(TimeLimits { max_age, stale_while_revalidate, stale_if_error });
+    metadata.set_surrogate_limits(TimeLimits { max_age, ..TimeLimits::default() });
+    metadata.set_private(true);
+    metadata.set_vary("accept,cookie").unwrap();
     metadata.set_tags(["product:1", "país"]).unwrap();
     let value = entry(Instant::now(), Some(Duration::from_secs(1)));
     let absent = Entry { outcome: Outcome::NotFound, source_version: None, ..value.clone() };
@@ -233,6 +238,7 @@ async fn errors_keep_what_the_source_said() {
     let mut said = SourceStatus::default();
     (said.is_about_key, said.http_status, said.location) = (true, Some(301), Some("/new".into()));
     said.retry_after = Some(Duration::from_secs(7));
+    said.is_private = true;
     let overloaded = LoadError::Overloaded { message: "full".into(), retry_after: Duration::from_secs(1) };
     for error in [LoadError::Failed { code: 9, message: "moved".into() }, overloaded] {
         for status in [said.clone(), SourceStatus::default()] {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use groupcache_group::metadata::Metadata;
+use groupcache_group::metadata::{Metadata, TimeLimits};
 use http::header::{AGE, AsHeaderName, CACHE_CONTROL, DATE, EXPIRES, VARY};
 use http::{HeaderMap, HeaderName};
 
@@ -72,18 +72,23 @@ impl Freshness {
         }
     }
 
-    /// The freshness after a 304. Unless that has a Cache-Control header, the `cached` response's still applies (3.2).
+    /// The freshness after a 304. A header of the `cached` response still applies unless the 304 replaces it (3.2).
     pub(crate) fn revalidated(headers: &HeaderMap, cached: &Metadata) -> Self {
-        let new = Freshness::of(headers);
+        let new =
+            targeted_limits(headers, cached).into_iter().fold(Freshness::of(headers), Freshness::within);
         if headers.contains_key(CACHE_CONTROL) {
             return new;
         }
-        new.restrict(Freshness {
-            lifetime: cached.max_age(),
+        new.within(TimeLimits {
+            max_age: cached.max_age(),
             stale_while_revalidate: cached.stale_while_revalidate(),
             stale_if_error: cached.stale_if_error(),
-            ..new
         })
+    }
+
+    fn within(self, limits: TimeLimits) -> Self {
+        let TimeLimits { max_age, stale_while_revalidate, stale_if_error } = limits;
+        self.restrict(Freshness { lifetime: max_age, stale_while_revalidate, stale_if_error, ..self })
     }
 
     /// See [`ttl`]. The age is subtracted also from `default`, because the value may be older than a Remove.
@@ -92,6 +97,24 @@ impl Freshness {
         let lifetime = self.lifetime.or(default.filter(|_| !self.age.is_zero()));
         lifetime.map(|lifetime| lifetime.saturating_sub(self.age))
     }
+}
+
+/// The limits of CDN-Cache-Control and of Surrogate-Control. A header that is missing keeps its `cached` limits.
+pub(crate) fn targeted_limits(headers: &HeaderMap, cached: &Metadata) -> [TimeLimits; 2] {
+    let mut limits = [cached.cdn_limits(), cached.surrogate_limits()];
+    for (limits, header) in limits.iter_mut().zip(&TARGETED) {
+        if headers.contains_key(header) {
+            let Freshness { lifetime, stale_while_revalidate, stale_if_error, .. } =
+                Freshness::of_directives(headers, header);
+            *limits = TimeLimits { max_age: lifetime, stale_while_revalidate, stale_if_error };
+        }
+    }
+    limits
+}
+
+/// The headers that hold directives.
+pub(crate) fn directive_headers() -> impl Iterator<Item = HeaderName> {
+    [CACHE_CONTROL].into_iter().chain(TARGETED.iter().cloned())
 }
 
 /// The directives of one header, such as `Cache-Control`.
@@ -127,7 +150,7 @@ fn shorter(one: Option<Duration>, other: Option<Duration>) -> Option<Duration> {
 }
 
 /// The argument, which may be empty, of each directive with this name.
-fn arguments<'a>(
+pub(crate) fn arguments<'a>(
     headers: &'a HeaderMap,
     header: &'a HeaderName,
     name: &'static str,

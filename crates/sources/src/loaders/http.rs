@@ -1,14 +1,16 @@
 //! The HTTP loader: sends GET to a URL with the key, and treats the response as a shared cache does (RFC 9111).
 //!
 //! `metadata` selects the headers that are kept with a value, `status` classifies the responses that have none, `etags`
-//! chooses what If-None-Match says, and `request_log` serves `explain`.
+//! chooses what If-None-Match says, `sharing` finds the responses for one caller, and `request_log` serves `explain`.
 
 mod etags;
 mod metadata;
 mod request_log;
+mod sharing;
 mod status;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -37,12 +39,13 @@ use crate::loaders::failure::{Failure, INVALID_ARGUMENT, UNAVAILABLE, UNKNOWN, f
 use crate::loaders::freshness::{self, Freshness};
 use crate::loaders::http::etags::{Condition, EtagForms};
 use crate::loaders::http::request_log::RequestLog;
+use crate::loaders::http::sharing::{SharingRules, private_header};
 use crate::loaders::pool::{Pool, SendError};
 use crate::loaders::resolver::Resolver;
 use crate::loaders::source::Source;
 use crate::loaders::tag_headers::TagHeaders;
 use crate::loaders::verdict::{Cause, Verdict};
-use crate::loaders::{AGENT, CacheLimits, pause};
+use crate::loaders::{AGENT, CacheLimits, pause, vary};
 
 /// Maximum length of the text that is quoted from an error response.
 const MAX_QUOTE_BYTES: usize = 256;
@@ -69,6 +72,7 @@ pub struct HttpLoader {
     requests: RequestLog,
     tags: TagHeaders,
     etags: EtagForms,
+    sharing: SharingRules,
     /// The connections, or the reason why there can be none.
     pub(crate) pool: Result<Arc<Pool>, String>,
 }
@@ -101,7 +105,8 @@ impl HttpLoader {
         let requests = RequestLog::new();
         let tags = TagHeaders::new(settings.tag_headers.as_deref());
         let etags = EtagForms::default();
-        HttpLoader { name, template, cache_limits, credentials, budget, requests, tags, etags, pool }
+        let sharing = SharingRules::new(settings.sharing);
+        HttpLoader { name, template, cache_limits, credentials, budget, requests, tags, etags, sharing, pool }
     }
 
     /// Loads a key. `cached` belongs to the value that a 304 would confirm.
@@ -138,6 +143,7 @@ impl HttpLoader {
         });
         let condition = cached.etag().map(|etag| self.etags.condition(etag));
         let etag = condition.as_ref().map(Condition::etag);
+        let started = Instant::now();
         let result = pool
             .send_by(route, || self::request(&url, headers.clone(), &cached, etag, request.deadline))
             .await;
@@ -147,19 +153,31 @@ impl HttpLoader {
             condition.record(response.status(), response.headers());
         }
         trace::note(|| [KeyValue::new("http.response.status_code", i64::from(response.status().as_u16()))]);
+        if response.status() == StatusCode::NOT_MODIFIED
+            && metadata::names_another_value(response.headers(), &cached)
+        {
+            drop(response);
+            pool.keep(connection).await;
+            return Box::pin(self.request_value(request, Metadata::NONE, route)).await;
+        }
         let answer = self.read_response(response, &url, &headers, &cached).await;
         pool.keep(connection).await;
-        answer
+        let mut answer = answer?;
+        // The response may be as old as its request (RFC 9111, 4.2.3). HTTP counts ages in whole seconds.
+        let delay = Duration::from_secs(started.elapsed().as_secs());
+        answer.ttl = answer.ttl.map(|ttl| ttl.saturating_sub(delay));
+        Ok(answer)
     }
 
     /// Reads the response to a request with this URL and these headers.
     async fn read_response(
         &self,
-        response: Response<Incoming>,
+        mut response: Response<Incoming>,
         url: &Uri,
         sent: &HeaderMap,
         cached: &Metadata,
     ) -> Result<SourceAnswer, Failure> {
+        self.sharing.remove_ignored(response.headers_mut());
         let status = response.status();
         let headers = response.headers();
         let limits = &self.cache_limits;
@@ -167,8 +185,10 @@ impl HttpLoader {
             StatusCode::OK | StatusCode::NON_AUTHORITATIVE_INFORMATION => {
                 let freshness = Freshness::of(headers);
                 let ttl = freshness.ttl(limits.ttl);
-                let metadata =
+                let mut metadata =
                     metadata::of_value(status, headers, &self.tags, &freshness, ttl.or(limits.ttl).is_some());
+                metadata.set_private(self.sharing.is_private_value(status, headers));
+                vary::record(headers, sent, &mut metadata);
                 let read = body::read_value(response, &self.budget, limits.max_value_bytes).await;
                 let (value, reservation) = read.map_err(|error| self.body_failure(&error))?;
                 let loaded = Loaded { outcome: Outcome::Value(value), ttl, version: None };
@@ -176,17 +196,17 @@ impl HttpLoader {
             }
             StatusCode::NOT_MODIFIED if cached.has_validators() => {
                 let freshness = Freshness::revalidated(headers, cached);
-                Ok(SourceAnswer::not_modified(
-                    freshness.ttl(limits.ttl),
-                    metadata::revalidated(cached, headers, &self.tags, &freshness),
-                ))
+                let mut metadata = metadata::revalidated(cached, headers, &self.tags, &freshness);
+                metadata.set_private(self.sharing.is_private_value(status, headers));
+                vary::record(headers, sent, &mut metadata);
+                Ok(SourceAnswer::not_modified(freshness.ttl(limits.ttl), metadata))
             }
             StatusCode::NOT_FOUND | StatusCode::GONE => {
                 let ttl = freshness::ttl(headers, limits.negative_ttl);
-                Ok(SourceAnswer::new(
-                    Loaded { ttl, ..Loaded::not_found() },
-                    metadata::of_result(status, headers, &self.tags),
-                ))
+                // It is never private, because callers get nothing of it but the status.
+                let mut metadata = metadata::of_result(status, headers, &self.tags);
+                vary::record(headers, sent, &mut metadata);
+                Ok(SourceAnswer::new(Loaded { ttl, ..Loaded::not_found() }, metadata))
             }
             _ => Err(self.status_failure(response, url, sent).await),
         }
@@ -216,6 +236,7 @@ impl HttpLoader {
         let status = response.status();
         let headers = response.headers();
         let wait = pause::requested(status, headers);
+        let is_private = private_header(status, headers).is_some();
         let location = headers.get(LOCATION).and_then(|location| location.to_str().ok());
         let location = location.map(|location| self.redact(status::absolute(location, url), sent));
         let location = location.filter(|location| location.len() <= SourceStatus::MAX_LOCATION_BYTES);
@@ -229,6 +250,8 @@ impl HttpLoader {
         let mut failure = status::failure(&self.name, status, &reason);
         failure.status.location = location.map(Arc::from);
         failure.status.retry_after = wait;
+        // Callers still share a failure, or a source that is down would get a load from each.
+        failure.status.is_private = is_private && failure.verdict == Verdict::KeyRefused;
         failure
     }
 
@@ -268,7 +291,7 @@ impl Source for HttpLoader {
     }
 
     fn finding(&self) -> Option<String> {
-        self.tags.finding()
+        self.tags.finding().or_else(|| self.sharing.finding())
     }
 
     fn last_request(&self, group: &str, key: &Key) -> Option<LastRequest> {

@@ -75,6 +75,16 @@ impl Condition<'_> {
     }
 }
 
+/// True if two ETags differ only as compression changes them. A 304 is not compressed, so it often has the original.
+pub(super) fn are_equivalent(one: &str, other: &str) -> bool {
+    original(one) == original(other)
+}
+
+fn original(etag: &str) -> String {
+    let strong = etag.strip_prefix("W/").unwrap_or(etag);
+    without_suffix(strong).unwrap_or_else(|| strong.to_owned())
+}
+
 /// Old versions of Apache put the suffix after the closing quote.
 fn without_suffix(etag: &str) -> Option<String> {
     let (text, quote) = etag.strip_suffix('"').map_or((etag, ""), |text| (text, "\""));

@@ -9,7 +9,8 @@ use groupcache_group::metadata::Metadata;
 use http::header::{CONTENT_TYPE, ETAG, LAST_MODIFIED};
 use http::{HeaderMap, StatusCode};
 
-use crate::loaders::freshness::{Freshness, date, sent_at};
+use crate::loaders::freshness::{Freshness, date, sent_at, targeted_limits};
+use crate::loaders::http::etags;
 use crate::loaders::tag_headers::TagHeaders;
 
 /// The metadata of any result: its tags, and its status unless that is a usual one.
@@ -42,7 +43,18 @@ pub(super) fn of_value(
             metadata.set_last_modified(&headers[LAST_MODIFIED]).ok();
         }
     }
-    with_directives(metadata, freshness)
+    with_directives(metadata, headers, freshness)
+}
+
+/// True if a 304 has another validator than the `cached` value, and so must not renew it (RFC 9111, 4.3.4).
+pub(super) fn names_another_value(headers: &HeaderMap, cached: &Metadata) -> bool {
+    if let Some(own) = cached.etag() {
+        let named = headers.get(ETAG);
+        return named
+            .is_some_and(|named| !named.to_str().is_ok_and(|named| etags::are_equivalent(named, own)));
+    }
+    let own = cached.last_modified().and_then(|own| httpdate::parse_http_date(own).ok());
+    own.zip(date(headers, LAST_MODIFIED)).is_some_and(|(own, named)| own != named)
 }
 
 /// The metadata of the `cached` value after a 304. The group adds the cached tags.
@@ -54,7 +66,7 @@ pub(super) fn revalidated(
 ) -> Metadata {
     let mut metadata = Metadata::default();
     if freshness.may_store {
-        metadata = with_directives(cached.clone(), freshness);
+        metadata = with_directives(cached.clone(), headers, freshness);
     } else if let Some(content_type) = cached.content_type() {
         // Without its validator, the value is dropped once the waiting callers have it.
         metadata.set_content_type(content_type).ok();
@@ -71,8 +83,14 @@ fn has_reliable_date(headers: &HeaderMap) -> bool {
     age.is_some_and(|age| age >= Duration::from_secs(1))
 }
 
-fn with_directives(mut metadata: Metadata, freshness: &Freshness) -> Metadata {
-    metadata.set_max_age(freshness.lifetime.filter(|_| metadata.has_validators()));
+fn with_directives(mut metadata: Metadata, headers: &HeaderMap, freshness: &Freshness) -> Metadata {
+    // Only a revalidation needs these.
+    if metadata.has_validators() {
+        let [cdn, surrogate] = targeted_limits(headers, &metadata);
+        metadata.set_cdn_limits(cdn);
+        metadata.set_surrogate_limits(surrogate);
+        metadata.set_max_age(freshness.lifetime);
+    }
     metadata.set_stale_while_revalidate(freshness.stale_while_revalidate);
     metadata.set_stale_if_error(freshness.stale_if_error);
     metadata.set_source_age(freshness.age);

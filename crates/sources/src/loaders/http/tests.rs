@@ -19,6 +19,8 @@ use crate::loaders::metrics::LoadMetrics;
 use crate::loaders::test_servers::{Protocol, Reply, get, loader, patient, serve};
 use crate::secrets::Secrets;
 
+mod rfc_9111;
+
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// A guarded loader and its server.
@@ -29,7 +31,8 @@ struct Api {
 }
 
 impl Api {
-    /// Each response is a status, and headers on further lines. The last one is repeated.
+    /// Each response is a status, and headers on further lines. The last one is repeated. One with the header `slow`
+    /// takes a second.
     async fn start(responses: &[&str]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/v1/{{+key}}?token=secret", listener.local_addr().unwrap());
@@ -46,6 +49,9 @@ impl Api {
                 log.lock().push(String::from_utf8(head).unwrap());
                 let head =
                     if responses.len() > 1 { responses.pop_front().unwrap() } else { responses[0].clone() };
+                if head.contains("\nslow: ") {
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                }
                 let response = format!("HTTP/1.1 {head}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n");
                 stream.write_all(response.as_bytes()).await.unwrap();
             }
@@ -76,6 +82,12 @@ impl Api {
     }
 }
 
+/// True if the TTL is the `expected` seconds, less at most the whole seconds that a busy host has delayed the load.
+fn is_ttl(ttl: Option<Duration>, expected: u64, began: Instant) -> bool {
+    let least = expected.saturating_sub(began.elapsed().as_secs());
+    (least..=expected).any(|seconds| ttl == Some(Duration::from_secs(seconds)))
+}
+
 #[tokio::test]
 async fn a_value_is_revalidated_with_its_validator() {
     let date = "Sun, 06 Nov 1994 08:49:37 GMT";
@@ -88,8 +100,10 @@ async fn a_value_is_revalidated_with_its_validator() {
         let first = api.get("k").await.unwrap();
         assert_eq!(first.outcome, Some(Outcome::Value(Bytes::new())));
         assert_eq!(first.metadata.content_type(), Some("text/csv"));
+        let began = Instant::now();
         let second = api.load("k", &first.metadata).await.unwrap();
-        assert_eq!(second, SourceAnswer::not_modified(Some(Duration::from_secs(5)), first.metadata));
+        assert!(is_ttl(second.ttl, 5, began), "{second:?}");
+        assert_eq!(second, SourceAnswer::not_modified(second.ttl, first.metadata));
 
         let requests = api.requests.lock().clone();
         assert!(!requests[0].contains("if-") && requests[1].contains(&condition), "{requests:?}");
@@ -101,8 +115,9 @@ async fn a_value_is_revalidated_with_its_validator() {
 
 #[tokio::test]
 async fn gone_is_no_such_key() {
+    let began = Instant::now();
     let gone = Api::start(&["410 Gone\ncache-control: max-age=5"]).await.get("k").await.unwrap();
-    assert_eq!((gone.outcome, gone.ttl), (Some(Outcome::NotFound), Some(Duration::from_secs(5))));
+    assert!(gone.outcome == Some(Outcome::NotFound) && is_ttl(gone.ttl, 5, began), "{gone:?}");
     assert_eq!(gone.metadata.http_status(), Some(410));
 }
 
