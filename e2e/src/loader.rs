@@ -45,6 +45,30 @@ impl<'a> PodLoader<'a> {
         Ok(Self { kubectl })
     }
 
+    /// Ends the loader's pod, and waits until it is gone. Its Service stays.
+    ///
+    /// # Errors
+    /// When the pod does not end.
+    pub fn stop(&self) -> Result<()> {
+        self.kubectl.run(&["scale", &format!("deployment/{NAME}"), "--replicas=0"])?;
+        let selector = format!("--selector=app.kubernetes.io/name={NAME}");
+        wait::until("the loader's pod to end", START_LIMIT, || {
+            let pods = self.kubectl.run(&["get", "pods", &selector, "--output=name"])?;
+            ensure!(pods.trim().is_empty(), "{pods} is left");
+            Ok(())
+        })
+    }
+
+    /// Starts a stopped loader again, and waits until it answers.
+    ///
+    /// # Errors
+    /// When it does not start.
+    pub fn resume(&self) -> Result<()> {
+        let deployment = format!("deployment/{NAME}");
+        self.kubectl.run(&["scale", &deployment, "--replicas=1"])?;
+        self.kubectl.run(&["rollout", "status", &deployment, "--timeout=120s"]).map(drop)
+    }
+
     /// The gRPC target of the loader.
     #[must_use]
     pub fn target(&self) -> String {

@@ -1,40 +1,43 @@
-//! Flushes a group when a change of its loader's settings gives its values another form or other tags.
+//! Flushes a group when a change of its loader's settings gives its values another source, form or tags.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::time::Duration;
 
-use groupcache_group::group::{Group, Settings};
+use groupcache_group::group::Settings;
 use groupcache_group::groups::Groups;
-use groupcache_group::peer::PurgeTarget;
 use groupcache_member::configuration::{LoaderKind, LoaderSettings};
+use groupcache_settings::loader::Sharing;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
 
-/// The pause after a flush that has failed.
-const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+use crate::flushing::start_flush;
+use crate::loader_changes::origin::Origin;
+use crate::secrets::Secrets;
+
+mod origin;
 
 /// Remembers how the cached values of each group were loaded.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct LoaderChanges {
+    secrets: Secrets,
     by_group: Mutex<HashMap<Arc<str>, Tracked>>,
 }
 
 /// One group. Dropping it ends its flush.
 #[derive(Debug)]
 struct Tracked {
+    origin: Origin,
     format: ValueFormat,
-    /// True if the group may hold values of another format, and no flush has started yet.
+    /// True if the group may hold values of another origin or format, and no flush has started yet.
     is_changed: bool,
     flush: JoinSet<()>,
 }
 
-/// The settings that cached values depend on. A new address, timeout or credential leads to the same values.
+/// The settings that decide the form and the tags of values, and which are cached.
 #[derive(Debug, PartialEq)]
 enum ValueFormat {
     Rows { database: String, query: Arc<str>, tag_column: Option<String> },
-    Responses { path_and_query: String, tag_headers: BTreeSet<String> },
+    Responses { path_and_query: String, tag_headers: BTreeSet<String>, shares_all: bool },
     Grpc,
     Caller,
 }
@@ -57,22 +60,33 @@ impl ValueFormat {
                     .flatten()
                     .map(|name| name.to_ascii_lowercase())
                     .collect(),
+                shares_all: loader.sharing == Some(Sharing::Always),
             },
         }
     }
 }
 
 impl LoaderChanges {
+    /// Creates an empty record. `secrets` tells the users of databases.
+    #[must_use]
+    pub fn new(secrets: Secrets) -> Self {
+        LoaderChanges { secrets, by_group: Mutex::default() }
+    }
+
     /// Compares a configuration with the previous one.
     pub fn configure(&self, groups: &[(Settings, Option<LoaderSettings>)]) {
         let mut by_group = self.by_group.lock();
         let mut former = std::mem::take(&mut *by_group);
         for (group, loader) in groups {
-            let Some(format) = loader.as_ref().map(ValueFormat::of) else { continue };
+            let Some(loader) = loader else { continue };
+            let origin = Origin::of(loader, &self.secrets);
+            let format = ValueFormat::of(loader);
             let tracked = match former.remove(&group.name) {
-                Some(tracked) if tracked.format == format => tracked,
-                Some(tracked) => Tracked { format, is_changed: true, ..tracked },
-                None => Tracked { format, is_changed: false, flush: JoinSet::new() },
+                Some(tracked) => {
+                    let is_same = tracked.origin.is_same(&origin) && tracked.format == format;
+                    Tracked { origin, format, is_changed: tracked.is_changed || !is_same, ..tracked }
+                }
+                None => Tracked { origin, format, is_changed: false, flush: JoinSet::new() },
             };
             by_group.insert(Arc::clone(&group.name), tracked);
         }
@@ -84,21 +98,8 @@ impl LoaderChanges {
             if std::mem::take(&mut tracked.is_changed)
                 && let Some(group) = groups.get(name)
             {
-                group.purge(&PurgeTarget::Group, group.settings().purge_timeout, None, false);
-                // Others may still copy values from a node with the old settings, until the last node has flushed.
-                tracked.flush = JoinSet::new();
-                tracked.flush.spawn(flush(group, groups.leases().bound()));
+                tracked.flush = start_flush(group, groups.leases().bound());
             }
         }
-    }
-}
-
-/// Flushes a group on all nodes, until that succeeds.
-async fn flush(group: Arc<Group>, staleness_bound: Duration) {
-    // Allow time for the read lease of an unreachable node to expire.
-    let timeout = staleness_bound + group.settings().purge_timeout * 4;
-    while let Err(error) = group.flush(Instant::now() + timeout).await {
-        tracing::warn!(group = &*group.settings().name, %error, "values of the previous loader may remain at other nodes");
-        sleep(RETRY_INTERVAL).await;
     }
 }

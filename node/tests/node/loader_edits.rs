@@ -11,7 +11,7 @@ use http::Uri;
 use serde_json::json;
 use tokio::net::TcpListener;
 
-use crate::support::{Cluster, apply, snapshot, value};
+use crate::support::{Cluster, apply, http_put, snapshot, value};
 
 /// A source that answers with its name and the request's target.
 async fn start_source(name: &'static str) -> SocketAddr {
@@ -31,20 +31,24 @@ fn with_loader(source: SocketAddr, target: &str, timeout: Duration) -> Configura
 }
 
 #[tokio::test]
-async fn values_outlast_a_new_address_and_timeout_but_not_a_new_path_or_query() {
+async fn values_outlast_a_new_timeout_but_not_a_new_address_path_or_query() {
     let first = start_source("first").await;
     let second = start_source("second").await;
     let timeout = Duration::from_secs(20);
     let cluster = Cluster::start(2, with_loader(first, "/v1/{key}", timeout)).await;
     let key = cluster.key_of(1, "k");
     assert_eq!(value(&cluster.nodes[0], &key).await, format!("first /v1/{key}"));
-    for (sequence, target, expected) in [
-        (2, "/v1/{key}", format!("first /v1/{key}")),
-        (3, "/v2/{key}", format!("second /v2/{key}")),
-        (4, "/v2/{key}?full", format!("second /v2/{key}?full")),
+    let stored =
+        http_put(cluster.nodes[0].data, &format!("/v1/groups/users/keys/{key}"), "", b"cached").await;
+    assert!(stored.starts_with("HTTP/1.1 20"), "{stored}");
+    for (sequence, source, target, expected) in [
+        (2, first, "/v1/{key}", "cached".to_owned()),
+        (3, second, "/v1/{key}", format!("second /v1/{key}")),
+        (4, second, "/v2/{key}", format!("second /v2/{key}")),
+        (5, second, "/v2/{key}?full", format!("second /v2/{key}?full")),
     ] {
         let edited =
-            snapshot(Version::new(1, sequence), cluster.members(), with_loader(second, target, timeout * 2));
+            snapshot(Version::new(1, sequence), cluster.members(), with_loader(source, target, timeout * 2));
         for node in &cluster.nodes {
             assert_eq!(apply(node, edited.clone()).await.faults, Vec::<String>::new());
         }

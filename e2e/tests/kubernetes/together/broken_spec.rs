@@ -4,6 +4,7 @@
 //!
 //! Guarantee: P1.
 
+use std::ops::Range;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -23,7 +24,7 @@ use groupcache_e2e::wait;
 /// The time in which a rollout that does not stop would reach the next node: longer than a ring takes to settle.
 const ROLLOUT_TIME: Duration = Duration::from_secs(8);
 const LIMIT: Duration = Duration::from_secs(60);
-/// Keys of the load. All of them are loaded before the loader is removed.
+/// Keys of the load. All of them are loaded before the loader is stopped.
 const KEYS: u64 = 500;
 const LOAD: [&str; 11] = [
     "--group",
@@ -57,9 +58,7 @@ fn a_broken_spec_stops_at_most_one_node_and_fails_no_get() {
         })?;
         let fleet = Fleet::follow(kubectl, 3)?;
         let check = sources.check(&fleet)?;
-        let missing_loader =
-            ClusterSpec { loader: format!("dns:///nowhere.{}:9000", kubectl.namespace()), ..good.clone() };
-        check_missing_loader(&cluster, &good, &missing_loader, &fleet)?;
+        check_missing_loader(&cluster, &loader, &fleet)?;
 
         // No registry listens there, so the pull fails immediately.
         let no_image = ClusterSpec { image: Some("127.0.0.1:1/none:0".to_owned()), ..good.clone() };
@@ -132,40 +131,31 @@ fn break_and_correct(
     Ok(took)
 }
 
-/// Changes the loader of every group to an address without a server, and back.
-fn check_missing_loader(
-    cluster: &CacheCluster<'_>,
-    good: &ClusterSpec,
-    missing_loader: &ClusterSpec,
-    fleet: &Fleet,
-) -> Result<()> {
-    /// A key that the load does not use.
-    const COLD: &str = "/v1/groups/unicode/keys/U+1F980";
+/// Stops the loader, and starts it again. Another address in the spec would drop the cached values.
+fn check_missing_loader(cluster: &CacheCluster<'_>, loader: &PodLoader<'_>, fleet: &Fleet) -> Result<()> {
+    /// Characters that the load does not use. One of three nodes owns enough of them to report its loader as failing.
+    const COLD: Range<u32> = 0x1F980..0x1F98C;
     let before = cluster.pods()?;
     let network = ClusterNetwork::from_settings()?;
-    let ask = || {
+    let ask = |character: u32| {
         let node = fleet.data()[0].now();
-        network.run_inside(|| http::get_within(node, COLD, LIMIT))
+        let path = format!("/v1/groups/unicode/keys/U+{character:X}");
+        network.run_inside(|| http::get_within(node, &path, LIMIT))
     };
-    cluster.apply(missing_loader)?;
-    // The nodes have the new configuration, but have not called the loader yet.
-    cluster.wait_converged(missing_loader.replicas)?;
-    cluster.wait_condition("ConfigurationApplied", "True", "Applied")?;
-    cluster.wait_condition("Degraded", "False", "AsExpected")?;
-    wait::until("a cold key to fail", LIMIT, || {
-        let response = ask()?;
-        let failed = response.status >= 500 && response.body.contains("names");
-        ensure!(failed, "{response:?}");
-        Ok(())
-    })?;
+    loader.stop()?;
+    for character in COLD {
+        let response = ask(character)?;
+        ensure!(response.status >= 500 && response.body.contains("names"), "{response:?}");
+    }
     cluster.wait_condition("LoadersReachable", "False", "Failing")?;
-    cluster.apply(good)?;
-    wait::until("the cold key to be loaded", LIMIT, || {
-        let response = ask()?;
-        ensure!(response.body == "CRAB", "{response:?}");
-        Ok(())
-    })?;
-    cluster.wait_converged(good.replicas)?;
+    loader.resume()?;
+    for character in COLD {
+        wait::until("a cold key to be loaded", LIMIT, || {
+            let response = ask(character)?;
+            ensure!(response.status == 200, "{response:?}");
+            Ok(())
+        })?;
+    }
     cluster.wait_condition("LoadersReachable", "True", "Answering")?;
     let after = cluster.pods()?;
     ensure!(before == after, "pods changed: before {before:?}, after {after:?}");

@@ -16,7 +16,9 @@ pub(crate) struct Edit {
 
 /// An edit for each field on the page, with the effect in this column. Loaders and databases are at `source`.
 pub(crate) fn documented(column: &str, source: &str) -> Vec<Edit> {
-    let file: Value = serde_yaml::from_str(&EDITS.replace("SOURCE", source)).expect("YAML");
+    let (_, port) = source.rsplit_once(':').expect("a port");
+    let text = EDITS.replace("SOURCE", source).replace("PORT", port);
+    let file: Value = serde_yaml::from_str(&text).expect("YAML");
     let cells = |row: &'static str| row.split('|').map(str::trim).collect::<Vec<_>>();
     let head = PAGE.lines().find(|line| line.starts_with("| Field")).expect("a table");
     let column = cells(head).iter().position(|name| *name == column).expect("the column");

@@ -45,7 +45,9 @@ edits:
   groups[].name: { to: other }
   groups[].mode: { to: Replicated }
   groups[].loader: { with: { "groups[].loaderName": null }, to: None }
-  groups[].copies: { given: { groups: [{ name: users, maxBytes: 16Mi, loader: None, copies: 1 }] }, to: 2 }
+  groups[].copies:
+    given: { groups: [{ name: users, maxBytes: 16Mi, loader: None, copies: 1, eviction: Allowed }] }
+    to: 2
   groups[].loaderName: { to: second }
   groups[].maxBytes: { to: 8Mi }
   groups[].maxKeys: { to: 100 }
@@ -62,7 +64,9 @@ edits:
   groups[].abandonedLoads: { to: Cancel }
   groups[].onQuorumLoss: { to: ServeStale }
   groups[].flush: { to: Forbidden }
-  groups[].eviction: { given: { groups: [{ name: users, maxBytes: 16Mi, loader: None }] }, to: Forbidden }
+  groups[].eviction:
+    given: { groups: [{ name: users, maxBytes: 16Mi, loader: None, copies: 1, eviction: Allowed }] }
+    to: Forbidden
   groups[].nearCache: { to: Leased }
   groups[].zoneCopies: { to: Enabled }
   groups[].compression: { to: Disabled }
@@ -71,6 +75,7 @@ edits:
   loaders[].name: { with: { "groups[].loaderName": other }, to: other }
   loaders[].http.url: { to: "http://SOURCE/v2/{key}" }
   loaders[].http.tagHeaders: { to: [xkey] }
+  loaders[].http.sharing: { to: Always }
   loaders[].grpc:
     given: &grpc { loaders: [{ name: first, grpc: { target: "SOURCE" } }] }
     to: { target: "SOURCE", authority: other }
@@ -88,5 +93,13 @@ edits:
   loaders[].sql.database: { given: *sql, with: { "databases[].name": other }, to: other }
   loaders[].sql.tagColumn: { given: *sql, to: tags }
   loaders[].sql.intended: { given: *sql, to: { functions: [now] } }
-  databases: { given: *sql, to: [{ name: shop, address: "SOURCE", secretName: other, maxConnections: 2, tls: {} }] }
+  databases[].name: { given: *sql, with: { "loaders[].sql.database": other }, to: other }
+  databases[].address: { given: *sql, to: "localhost:PORT" }
+  databases[].url: { given: *sql, to: "postgresql://SOURCE/other" }
+  databases[].urlFrom: { given: *sql, to: { secretName: app, key: uri } }
+  databases[].database: { given: *sql, to: other }
+  databases[].secretName: { given: *sql, to: other }
+  databases[].feedAddress: { given: *sql, to: "localhost:PORT" }
+  databases[].tls: { given: *sql, to: {} }
+  databases[].maxConnections: { given: *sql, to: 2 }
   changeFeeds: { given: *sql, to: [{ database: shop, publication: cache, tables: [{ name: a, groups: [users] }] }] }
