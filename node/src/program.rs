@@ -75,7 +75,7 @@ impl NodeProgram {
             own_groups: config.own_groups.clone(),
             clock,
             queries: Queries::new(loaders.databases(), metrics.queries.clone()),
-            loader_changes: LoaderChanges::default(),
+            loader_changes: LoaderChanges::new(secrets.clone()),
             feeds: Feeds::new(loaders.databases(), config.feed_slots_stay, metrics.feeds.clone()),
             loaders,
             secrets,
@@ -127,7 +127,7 @@ impl Program for NodeProgram {
         self.access.set_pending_groups(configuration.pending_groups);
         self.access.forbid_flush(configuration.flush_forbidden);
         self.go.update(configuration.go_peers, view);
-        self.redis_group.set(configuration.redis);
+        self.redis_group.set(configuration.redis, configuration.ambiguous_redis_prefixes);
         self.loader_changes.configure(&configuration.groups);
         self.queries.configure(&configuration.groups, &configuration.change_feeds);
         self.feeds.configure(configuration.change_feeds, &configuration.groups, view);
@@ -150,7 +150,10 @@ impl Program for NodeProgram {
         self.loaders.databases().share_between(view.snapshot().members().len());
         let mut loader_of = |group: &str, settings: &Option<LoaderSettings>| -> Arc<dyn Loader> {
             let loader = settings.as_ref().and_then(|_| new_loaders.next());
-            loader.map_or_else(|| Arc::new(NoLoader) as _, |loader| self.feeds.limit(group, loader))
+            loader.map_or_else(
+                || Arc::new(NoLoader) as _,
+                |loader| self.feeds.limit(group, loader, &self.queries),
+            )
         };
         let groups = configuration.groups.into_iter();
         let with_loader = |(group, loader): (Settings, _)| {
@@ -163,6 +166,7 @@ impl Program for NodeProgram {
     fn install(&self, configured: Groups, running: &groupcache_group::groups::Groups) {
         running.configure(configured);
         self.loader_changes.flush_changed(running);
+        self.queries.start_checks(running);
         self.shedder.export_counters(running);
         self.metrics.getters.export_counters(running);
     }

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use crate::error::Error;
 use crate::identity::Identity;
-use crate::inspection::{Expectations, findings};
+use crate::inspection::{Expectations, Report, report};
 use crate::pool::Pool;
 use crate::query::{Query, trimmed};
 use crate::replay::ReplayLog;
@@ -166,14 +166,15 @@ impl Database {
     ///
     /// # Errors
     /// [`Error::Query`] if the query cannot load any key, and [`Error::Locked`] if one of its tables is locked.
-    pub async fn inspect(&self, query: &str, expected: &Expectations) -> Result<Vec<String>, Error> {
+    pub async fn inspect(&self, query: &str, expected: &Expectations) -> Result<Report, Error> {
         let _only_one = self.inspection.lock().await;
         let _turn = self.reserve().await;
         let inspection = async {
             let lease = self.pool.lease().await?;
             self.pool.review_limits(&lease).await;
-            let of_query = findings(lease.connection(), trimmed(query), expected).await?;
-            Ok(self.pool.excess(expected.followed.is_some()).into_iter().chain(of_query).collect())
+            let of_query = report(lease.connection(), trimmed(query), expected).await?;
+            let excess = self.pool.excess(expected.followed.is_some());
+            Ok(Report { findings: excess.into_iter().chain(of_query.findings).collect(), ..of_query })
         };
         let late = |_| Error::Unavailable(format!("no answer within {} s", INSPECTION_TIMEOUT.as_secs()));
         timeout(INSPECTION_TIMEOUT, inspection).await.map_err(late)?

@@ -40,6 +40,9 @@ mod table_setup;
 pub mod templates;
 pub mod transactions;
 
+/// The maximum TTL of values whose changes a feed may miss.
+pub const SHORT_TTL: Duration = Duration::from_secs(5);
+
 /// The name suffix of a slot that is still being created.
 pub(crate) const UNFINISHED: &str = "_new";
 

@@ -12,6 +12,7 @@ use tokio_postgres::types::{FromSql, Type};
 
 use crate::connection::{Connection, Limits, Parameters};
 use crate::error::Error;
+use crate::feed::SHORT_TTL;
 use crate::inspection::plan::{Plan, Scan};
 use crate::query::{self, KEY, Keys};
 
@@ -62,6 +63,15 @@ pub struct Expectations {
     pub tag_column: Option<String>,
 }
 
+/// The result of an inspection.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Report {
+    /// The risks, each with its remedy.
+    pub findings: Vec<String>,
+    /// True if the group has a change feed, which misses a table that the query reads.
+    pub needs_short_ttl: bool,
+}
+
 /// A table that a query reads.
 struct ReadTable {
     /// Its name and those of its ancestors, as `schema.table`.
@@ -94,19 +104,21 @@ impl ReadTable {
 }
 
 /// Returns the findings about a query. An [`Error::Query`] means that it cannot load any key.
-pub(crate) async fn findings(
+pub(crate) async fn report(
     connection: &Connection,
     query: &str,
     expected: &Expectations,
-) -> Result<Vec<String>, Error> {
+) -> Result<Report, Error> {
     let columns = query::columns(connection, LIMITS, query).await?;
     let explain = format!("explain {}", query::statement(query, &columns, expected.tag_column.as_deref())?);
     connection.query(LIMITS, &explain, &[(&Keys(&[]), Type::UNKNOWN), (&0_i64, Type::INT8)]).await?;
     let key_column = columns.iter().position(|column| column == KEY).unwrap_or_default();
-    match (Inspection { connection, query, key_column, expected }).findings().await {
-        Err(Error::Query(reason)) => Ok(vec![format!("the query cannot be checked: {reason}")]),
-        result => result,
+    let mut report = Report::default();
+    match (Inspection { connection, query, key_column, expected }).add_findings(&mut report).await {
+        Err(Error::Query(reason)) => report.findings.push(format!("the query cannot be checked: {reason}")),
+        result => result?,
     }
+    Ok(report)
 }
 
 struct Inspection<'a> {
@@ -117,10 +129,15 @@ struct Inspection<'a> {
 }
 
 impl Inspection<'_> {
-    async fn findings(&self) -> Result<Vec<String>, Error> {
+    async fn add_findings(&self, report: &mut Report) -> Result<(), Error> {
         let Expectations { followed, intended, .. } = self.expected;
         let (mut plan, mut tables) = self.plan(&[]).await?;
-        let mut findings = Vec::new();
+        let findings = &mut report.findings;
+        // These come first, because they shorten the TTL, and only the first few findings are shown.
+        if let Some(followed) = followed {
+            findings.extend(self.unfollowed(&tables, followed));
+            report.needs_short_ttl = !followed.is_empty() && !findings.is_empty();
+        }
         if intended.row_level_security != Some(Acceptance::Accepted)
             && tables.iter().any(|table| table.has_policies)
         {
@@ -133,8 +150,7 @@ impl Inspection<'_> {
                 findings.push(LIMITED.to_owned());
             }
         }
-        let Some(followed) = followed else { return Ok(findings) };
-        findings.extend(self.unfollowed(&tables, followed));
+        let Some(followed) = followed else { return Ok(()) };
         if (1..=MAX_PARTITIONS).contains(&tables.iter().map(|table| table.descendants).sum()) {
             (plan, tables) = self.plan(&["enable_partition_pruning", "constraint_exclusion"]).await?;
         }
@@ -147,7 +163,7 @@ impl Inspection<'_> {
                 }
             }
         }
-        Ok(findings)
+        Ok(())
     }
 
     /// Plans the query with these settings turned off.
@@ -202,6 +218,12 @@ impl Inspection<'_> {
 
     fn unfollowed(&self, tables: &[ReadTable], followed: &[Table]) -> Vec<String> {
         let intended = &self.expected.intended.unfollowed_tables;
+        // A group that no feed lists relies on its own TTL.
+        let effect = if followed.is_empty() {
+            String::new()
+        } else {
+            format!(", so values are cached for at most {} s", SHORT_TTL.as_secs())
+        };
         let mut findings = Vec::new();
         for table in tables {
             let is_child = table
@@ -220,7 +242,7 @@ impl Inspection<'_> {
                 ("whose changes PostgreSQL cannot publish", "read the underlying tables")
             };
             findings.push(format!(
-                "the query reads {}, {problem}: {remedy}, or add it to sql.intended.unfollowedTables",
+                "the query reads {}, {problem}{effect}: {remedy}, or add it to sql.intended.unfollowedTables",
                 table.name()
             ));
         }

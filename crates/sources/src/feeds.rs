@@ -11,7 +11,7 @@
 //! * `standbys`: checks the lag of the standbys that loads read from.
 //! * `key_check`: checks that the key templates fit the keys in use.
 //! * `state`: whether a feed is caught up, for loaders, metrics and the operator.
-//! * `loader`: shortens TTLs while a feed is not caught up.
+//! * `loader`: shortens TTLs while a feed is not caught up, or misses a table.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -44,6 +44,7 @@ use crate::feeds::metrics::FeedMetrics;
 use crate::feeds::standbys::{GroupSource, Standbys};
 use crate::feeds::state::FeedHealth;
 use crate::loaders::databases::Databases;
+use crate::queries::Queries;
 
 mod early_flush;
 mod fingerprints;
@@ -205,10 +206,14 @@ impl Feeds {
         }
     }
 
-    /// Wraps a group's loader to shorten TTLs while one of the group's feeds is not caught up.
-    pub fn limit(&self, group: &str, loader: Arc<dyn Loader>) -> Arc<dyn Loader> {
+    /// Wraps a group's loader to shorten TTLs while one of the group's feeds is not caught up, or `queries` has found a
+    /// table that they miss.
+    pub fn limit(&self, group: &str, loader: Arc<dyn Loader>, queries: &Queries) -> Arc<dyn Loader> {
         let feeds = self.of_group(group);
-        if feeds.is_empty() { loader } else { Arc::new(TtlCappingLoader { loader, feeds }) }
+        if feeds.is_empty() {
+            return loader;
+        }
+        Arc::new(TtlCappingLoader { loader, feeds, reads_unfollowed_table: queries.needs_short_ttl(group) })
     }
 
     /// The state of each feed, for the operator.

@@ -2,13 +2,15 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use groupcache_group::group::Settings;
+use groupcache_group::group::{Group, Settings};
+use groupcache_group::groups::Groups;
 use groupcache_member::configuration::{Database, LoaderKind, LoaderSettings};
 use groupcache_postgres::database::Database as Connections;
 use groupcache_postgres::error::Error;
-use groupcache_postgres::inspection::Expectations;
+use groupcache_postgres::inspection::{Expectations, Report};
 use groupcache_proto::cluster::{LoaderReach, LoaderState};
 use groupcache_settings::change_feed::ChangeFeed;
 use parking_lot::Mutex;
@@ -16,6 +18,7 @@ use prometheus_client::metrics::gauge;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use crate::flushing::start_flush;
 use crate::loaders::databases::Databases;
 use crate::loaders::metrics::GROUP;
 
@@ -51,7 +54,22 @@ pub struct Queries {
 struct Watched {
     subject: Subject,
     verdict: Arc<Mutex<Verdict>>,
-    _checks: JoinSet<()>,
+    /// See [`Report::needs_short_ttl`]. The group's loader shares it.
+    needs_short_ttl: Arc<AtomicBool>,
+    /// The group that the checks flush; `None` until they have started.
+    group: Option<Arc<Group>>,
+    checks: JoinSet<()>,
+}
+
+/// The task that checks one query.
+struct Checks {
+    subject: Subject,
+    group: Arc<Group>,
+    staleness_bound: Duration,
+    connections: Connections,
+    verdict: Arc<Mutex<Verdict>>,
+    needs_short_ttl: Arc<AtomicBool>,
+    metric: gauge::Gauge,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -75,7 +93,7 @@ impl Queries {
         Queries { databases, metrics, by_group: Mutex::default() }
     }
 
-    /// Applies a configuration, and starts checking the queries that it affects.
+    /// Applies a configuration. The queries that it affects are checked anew.
     pub fn configure(&self, groups: &[(Settings, Option<LoaderSettings>)], feeds: &[(Database, ChangeFeed)]) {
         let mut by_group = self.by_group.lock();
         let mut former = std::mem::take(&mut *by_group);
@@ -86,20 +104,48 @@ impl Queries {
             };
             let watched = match former.remove(&group.name) {
                 Some(watched) if watched.subject == subject => watched,
-                _ => self.watch(&group.name, subject),
+                _ => Watched {
+                    subject,
+                    verdict: Arc::default(),
+                    needs_short_ttl: Arc::default(),
+                    group: None,
+                    checks: JoinSet::new(),
+                },
             };
             by_group.insert(Arc::clone(&group.name), watched);
         }
         former.keys().for_each(|group| self.metrics.end(&[group]));
     }
 
-    fn watch(&self, group: &Arc<str>, subject: Subject) -> Watched {
-        let verdict = Arc::<Mutex<Verdict>>::default();
-        let mut checks = JoinSet::new();
-        let connections = self.databases.get(&subject.database);
-        let metric = self.metrics.findings.with([&**group]);
-        checks.spawn(subject.clone().check(Arc::clone(group), connections, Arc::clone(&verdict), metric));
-        Watched { subject, verdict, _checks: checks }
+    /// Starts the checks of new queries. Call it once the groups use their new loaders, which the findings limit.
+    pub fn start_checks(&self, groups: &Groups) {
+        for (name, watched) in self.by_group.lock().iter_mut() {
+            let Some(group) = groups.get(name) else { continue };
+            if watched.group.as_ref().is_some_and(|former| Arc::ptr_eq(former, &group)) {
+                continue;
+            }
+            watched.group = Some(Arc::clone(&group));
+            let checks = Checks {
+                subject: watched.subject.clone(),
+                group,
+                staleness_bound: groups.leases().bound(),
+                connections: self.databases.get(&watched.subject.database),
+                verdict: Arc::clone(&watched.verdict),
+                needs_short_ttl: Arc::clone(&watched.needs_short_ttl),
+                metric: self.metrics.findings.with([&**name]),
+            };
+            watched.checks = JoinSet::new();
+            watched.checks.spawn(checks.run());
+        }
+    }
+
+    /// A flag that is set while the group's query is known to read a table that its feeds miss.
+    pub(crate) fn needs_short_ttl(&self, group: &str) -> Arc<AtomicBool> {
+        self.by_group
+            .lock()
+            .get(group)
+            .map(|watched| Arc::clone(&watched.needs_short_ttl))
+            .unwrap_or_default()
     }
 
     /// Adds the results of the checks to the health of the loaders.
@@ -139,43 +185,52 @@ impl Subject {
         };
         Some(Subject { database: Database::clone(database), query: Arc::clone(query), expected })
     }
+}
 
+impl Checks {
     /// Checks the query again and again, because migrations change what it reads.
-    async fn check(
-        self,
-        group: Arc<str>,
-        connections: Connections,
-        verdict: Arc<Mutex<Verdict>>,
-        metric: gauge::Gauge,
-    ) {
+    async fn run(self) {
+        let name = Arc::clone(&self.group.settings().name);
+        let Subject { database, query, expected } = &self.subject;
         let mut logged = None;
+        let mut _flush = None;
         loop {
-            let result = connections.inspect(&self.query, &self.expected).await;
-            if let Some(restriction) = connections.restriction()
+            let result = self.connections.inspect(query, expected).await;
+            if let Some(restriction) = self.connections.restriction()
                 && logged.as_ref() != Some(&restriction)
             {
-                tracing::warn!(group = &*group, database = self.database.name, "{restriction}");
+                tracing::warn!(group = &*name, database = database.name, "{restriction}");
                 logged = Some(restriction);
             }
             let pause = if result.is_ok() { INTERVAL } else { RETRY_INTERVAL };
             match result {
-                Ok(mut findings) => {
-                    metric.set(findings.len().try_into().unwrap_or(i64::MAX));
-                    findings.truncate(MAX_FINDINGS);
-                    for finding in &mut findings {
-                        finding.truncate(finding.floor_char_boundary(MAX_FINDING_BYTES));
+                Ok(Report { findings, needs_short_ttl }) => {
+                    // Set before the flush, which also discards the loads that have missed it.
+                    let was_short = self.needs_short_ttl.swap(needs_short_ttl, Ordering::SeqCst);
+                    if needs_short_ttl && !was_short {
+                        _flush = Some(start_flush(Arc::clone(&self.group), self.staleness_bound));
                     }
-                    let mut verdict = verdict.lock();
-                    for finding in findings.iter().filter(|finding| !verdict.findings.contains(finding)) {
-                        tracing::error!(group = &*group, "{finding}");
-                    }
-                    *verdict = Verdict { findings, error: None };
+                    self.publish(&name, findings);
                 }
                 // The earlier findings hold until a check gets through.
-                Err(Error::Locked) => verdict.lock().error = None,
-                Err(error) => verdict.lock().error = Some(error),
+                Err(Error::Locked) => self.verdict.lock().error = None,
+                Err(error) => self.verdict.lock().error = Some(error),
             }
             sleep(pause).await;
         }
+    }
+
+    /// Replaces the findings, and logs the new ones.
+    fn publish(&self, group: &str, mut findings: Vec<String>) {
+        self.metric.set(findings.len().try_into().unwrap_or(i64::MAX));
+        findings.truncate(MAX_FINDINGS);
+        for finding in &mut findings {
+            finding.truncate(finding.floor_char_boundary(MAX_FINDING_BYTES));
+        }
+        let mut verdict = self.verdict.lock();
+        for finding in findings.iter().filter(|finding| !verdict.findings.contains(finding)) {
+            tracing::error!(group, "{finding}");
+        }
+        *verdict = Verdict { findings, error: None };
     }
 }

@@ -48,6 +48,7 @@ async fn only_a_group_whose_keys_fit_none_of_its_templates_gets_a_warning() {
     ]);
     let mut loader = sql(QUERY);
     loader["sql"]["tagColumn"] = json!("tags");
+    loader["sql"]["intended"] = json!({"unfollowedTables": ["users"]});
     let mut settings = settings(&server, &loader, &tables);
     let groups = ["users", "spelled", "tagged", "flushed", "not-found", "unused"];
     settings["groups"] =
@@ -62,7 +63,7 @@ async fn only_a_group_whose_keys_fit_none_of_its_templates_gets_a_warning() {
     assert_eq!(found.len(), 1, "{found:?}");
     assert!(found[0].contains("group users fits {id},") && !found[0].contains("find_user"), "{found:?}");
 
-    let response = http(fed.cluster.nodes[0].data, "DELETE", "/v1/groups/users/keys", "").await;
+    let response = http(fed.cluster.nodes[0].data, "DELETE", "/v1/groups/users/all-keys", "").await;
     assert!(response.starts_with("HTTP/1.1 204"), "{response}");
     assert_eq!(warnings(&fed).await, Vec::<String>::new(), "the group is empty");
 

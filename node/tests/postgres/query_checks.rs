@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::fed_cluster::{FedCluster, configuration, settings, sql};
-use crate::postgres_server::Postgres;
+use crate::postgres_server::{Postgres, until};
 use crate::support::{apply, channel, client, get, metric, snapshot};
 
 const TABLES: &str = "create table users (id int primary key, name text, plan_id int);
@@ -63,6 +63,39 @@ async fn a_query_is_checked_before_the_first_get_and_keeps_serving() {
     settings["loaders"][0]["sql"]["intended"] = json!({"unfollowedTables": ["plans"]});
     fed.apply(&settings, 2).await;
     wait_for_loader(&fed, |loader| loader.findings.is_empty()).await;
+}
+
+/// Waits until a key is cached without an expiry.
+async fn wait_for_lasting_hit(fed: &FedCluster, key: &str) {
+    until(async || {
+        let status = fed.wait_for_hit(key).await;
+        if status.contains("ttl") { Err(status) } else { Ok(()) }
+    })
+    .await;
+}
+
+/// Catches: a row that is served for its whole TTL although the nodes know that no feed would remove it.
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_of_a_table_that_no_feed_follows_expire_soon_unless_that_is_intended() {
+    let server = Postgres::start(TABLES);
+    let unintended = with_query(&server, TITLES);
+    let mut intended = unintended.clone();
+    intended["loaders"][0]["sql"]["intended"] = json!({"unfollowedTables": ["plans"]});
+    let fed = FedCluster::start(1, &intended).await;
+    wait_for_lasting_hit(&fed, "1").await;
+    server.run("update plans set title = 'paid'");
+    assert_eq!(fed.value(0, "1").await, "free");
+
+    fed.apply(&unintended, 2).await;
+    let finding = "so values are cached for at most 5 s: list it with the group in changeFeeds";
+    wait_for_loader(&fed, |loader| loader.findings.concat().contains(finding)).await;
+    assert_eq!(fed.value(0, "1").await, "paid", "the entry from before the finding is gone");
+    fed.wait_for_hit("1").await;
+    server.run("update plans set title = 'closed'");
+    fed.wait_for("1", "closed").await;
+
+    fed.apply(&intended, 3).await;
+    wait_for_lasting_hit(&fed, "2").await;
 }
 
 /// Catches: rows of the old shape in the caches of owners, and in copies that a node fetched before their owner had the

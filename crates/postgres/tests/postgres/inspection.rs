@@ -2,7 +2,7 @@
 
 use groupcache_postgres::database::Database;
 use groupcache_postgres::error::Error;
-use groupcache_postgres::inspection::Expectations;
+use groupcache_postgres::inspection::{Expectations, Report};
 use groupcache_settings::change_feed::Table;
 use serde_json::{Value, json};
 
@@ -49,7 +49,7 @@ impl Inspector {
     }
 
     /// `followed` has entries such as `users={id}` or `plans`, separated by commas. "-" means that there is no feed.
-    async fn inspect(&self, query: &str, followed: &str, intended: &Value) -> Result<Vec<String>, Error> {
+    async fn inspect(&self, query: &str, followed: &str, intended: &Value) -> Result<Report, Error> {
         let table = |entry: &str| {
             let (name, key) = entry.split_once('=').map_or((entry, None), |(name, key)| (name, Some(key)));
             Table { name: name.to_owned(), groups: Vec::new(), key: key.map(str::to_owned), tag: None }
@@ -104,7 +104,7 @@ async fn sound_queries_have_no_findings(inspector: &Inspector) {
         ),
         ("select id as key, v from all_notes where id = any($1)", "notes={id}"),
     ] {
-        assert_eq!(inspector.inspect(query, followed, &json!({})).await, Ok(Vec::new()), "{query}");
+        assert_eq!(inspector.inspect(query, followed, &json!({})).await, Ok(Report::default()), "{query}");
     }
 }
 
@@ -159,9 +159,23 @@ async fn each_risk_is_one_finding_unless_it_is_intended(inspector: &Inspector) {
             json!({"functions": ["title_of"]}),
         ),
     ] {
-        let findings = inspector.inspect(query, followed, &json!({})).await.unwrap();
+        let findings = inspector.inspect(query, followed, &json!({})).await.unwrap().findings;
         assert!(matches!(&findings[..], [one] if one.contains(expected)), "{query}: {findings:?}");
-        assert_eq!(inspector.inspect(query, followed, &intended).await, Ok(Vec::new()), "{query}");
+        assert_eq!(inspector.inspect(query, followed, &intended).await, Ok(Report::default()), "{query}");
+    }
+}
+
+async fn only_a_table_that_the_groups_feed_misses_shortens_the_ttl(inspector: &Inspector) {
+    let with_totals = "select id as key, sum from users join totals on user_id = id where id = any($1)";
+    for (query, followed, expected) in [
+        (WITH_PLAN, "users={id}", true),
+        (with_totals, "users={id}", true),
+        (WITH_PLAN, "", false),
+        (BY_EMAIL, "users={id}", false),
+    ] {
+        let report = inspector.inspect(query, followed, &json!({})).await.unwrap();
+        let says_so = report.findings[0].contains("cached for at most 5 s");
+        assert_eq!([report.needs_short_ttl, says_so], [expected; 2], "{query}: {report:?}");
     }
 }
 
@@ -184,6 +198,7 @@ async fn the_server_tells_what_a_query_reads() {
     let inspector = Inspector::start();
     sound_queries_have_no_findings(&inspector).await;
     each_risk_is_one_finding_unless_it_is_intended(&inspector).await;
+    only_a_table_that_the_groups_feed_misses_shortens_the_ttl(&inspector).await;
     a_query_that_cannot_run_is_an_error(&inspector).await;
     let _lock = inspector.server.lock("users").await;
     assert_eq!(inspector.inspect(BY_ID, "-", &json!({})).await, Err(Error::Locked));

@@ -202,7 +202,7 @@ async fn a_limit_that_the_pools_can_exhaust_is_reported_without_a_new_connection
         ("database postgres connection limit 2", Some("may open 3 connections, and the database has 2")),
     ] {
         server.run(&format!("alter {change}"));
-        let findings = database.inspect(query, &Expectations::default()).await.unwrap();
+        let findings = database.inspect(query, &Expectations::default()).await.unwrap().findings;
         let found = findings.iter().find(|finding| finding.contains("connections"));
         assert_eq!(found.is_some(), expected.is_some(), "{findings:?}");
         assert!(findings.concat().contains(expected.unwrap_or_default()), "{findings:?}");

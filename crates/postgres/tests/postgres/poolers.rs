@@ -102,7 +102,7 @@ async fn pools_that_can_exhaust_a_pooler_are_reported_only_in_session_mode() {
             let pooler = Pooler::start_in(mode, &server.process.client, free_port(), backends).unwrap();
             let database = Database::new(server_at(pooler.client.address, USER, 10));
             database.share_with(3);
-            let findings = database.inspect(query, &Expectations::default()).await.unwrap().concat();
+            let findings = database.inspect(query, &Expectations::default()).await.unwrap().findings.concat();
             assert_eq!(findings.contains("session mode"), is_reported, "{mode:?}, {backends}: {findings}");
         }
     }

@@ -1,7 +1,7 @@
 //! The loader of a group with a change feed.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -10,25 +10,27 @@ use groupcache_group::loader::{
     SourceAnswer, SourceError, WaiterCount,
 };
 use groupcache_group::metadata::Metadata;
+use groupcache_postgres::feed::SHORT_TTL;
 use tokio::time::Instant;
 
 use crate::feeds::Feed;
 use crate::loaders::source::{load_many_without_metadata, load_without_metadata};
 
-/// The maximum TTL while a feed is not caught up.
-const SHORT_TTL: Duration = Duration::from_secs(5);
-
 /// Caps the TTL of loaded values while any of these feeds is not caught up, because invalidations may be missed.
-/// Likewise for a value from a standby that may have lagged too much.
+/// Likewise for a value from a standby that may have lagged too much, or from a table that no feed follows.
 pub(super) struct TtlCappingLoader {
     pub(super) loader: Arc<dyn Loader>,
     pub(super) feeds: Vec<Arc<Feed>>,
+    pub(super) reads_unfollowed_table: Arc<AtomicBool>,
 }
 
 impl TtlCappingLoader {
     fn limit(&self, mut answer: SourceAnswer, group: &str, start: Instant) -> SourceAnswer {
-        if !self.feeds.iter().all(|feed| feed.state.is_caught_up() && feed.standbys.was_in_time(group, start))
-        {
+        let is_in_time = self
+            .feeds
+            .iter()
+            .all(|feed| feed.state.is_caught_up() && feed.standbys.was_in_time(group, start));
+        if !is_in_time || self.reads_unfollowed_table.load(Ordering::SeqCst) {
             answer.ttl = Some(answer.ttl.map_or(SHORT_TTL, |ttl| ttl.min(SHORT_TTL)));
         }
         answer
