@@ -61,8 +61,8 @@ impl ClientHistories {
             "resources": {"limits": {"memory": "512Mi"}},
             "groups": [
                 {"name": "loaded", "loader": "Caller", "nearCache": "Leased", "maxBytes": "16Mi"},
-                {"name": "two", "loader": "None", "copies": 2, "maxBytes": "16Mi"},
-                {"name": "all", "mode": "Replicated", "maxBytes": "16Mi"},
+                {"name": "two", "loader": "None", "copies": 2, "eviction": "Allowed", "maxBytes": "16Mi"},
+                {"name": "all", "mode": "Replicated", "eviction": "Allowed", "maxBytes": "16Mi"},
             ],
             "invalidation": {"stalenessBoundSeconds": bound_seconds},
         })

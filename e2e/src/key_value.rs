@@ -69,9 +69,9 @@ impl Group {
     #[must_use]
     pub fn configuration(self, max_bytes: usize) -> Value {
         let mut group = match self.copies {
-            Copies::One => json!({"loader": "None"}),
-            Copies::Two => json!({"loader": "None", "copies": 2}),
-            Copies::All => json!({"mode": "Replicated"}),
+            Copies::One => json!({"loader": "None", "copies": 1, "eviction": "Allowed"}),
+            Copies::Two => json!({"loader": "None", "copies": 2, "eviction": "Allowed"}),
+            Copies::All => json!({"mode": "Replicated", "eviction": "Allowed"}),
         };
         group["name"] = self.name.into();
         group["maxBytes"] = max_bytes.to_string().into();
@@ -127,9 +127,9 @@ impl Setup {
         steps: impl FnOnce(&Lan, &mut Nodes) -> Result<String> + Send + 'static,
     ) {
         groups.extend([
-            json!({"name": GROUPS[0], "loader": "None", "maxBytes": "16Mi"}),
-            json!({"name": GROUPS[1], "loader": "None", "copies": 2, "maxBytes": "16Mi"}),
-            json!({"name": GROUPS[2], "mode": "Replicated", "maxBytes": "16Mi"}),
+            json!({"name": GROUPS[0], "loader": "None", "copies": 1, "eviction": "Allowed", "maxBytes": "16Mi"}),
+            json!({"name": GROUPS[1], "loader": "None", "copies": 2, "eviction": "Allowed", "maxBytes": "16Mi"}),
+            json!({"name": GROUPS[2], "mode": "Replicated", "eviction": "Allowed", "maxBytes": "16Mi"}),
             json!({"name": READ_THROUGH_GROUP, "loaderName": "source", "maxBytes": "16Mi"}),
         ]);
         let scenario = Scenario::begin(name);

@@ -30,7 +30,7 @@ groups:
   - { name: tolerant, maxBytes: 16Mi, loader: Caller, loadTimeoutMilliseconds: 60000,
       ttlSeconds: 600, staleIfErrorSeconds: 600 }
   - { name: large, maxBytes: 64Mi, maxValueBytes: 2Mi, loader: Caller, loadTimeoutMilliseconds: 60000 }
-  - { name: locks, maxBytes: 16Mi, loader: None }
+  - { name: locks, maxBytes: 16Mi, loader: None, copies: 1, eviction: Allowed }
 `;
 
 const STARTING = { intervalMs: 500, timeoutMs: 180_000 };

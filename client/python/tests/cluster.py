@@ -25,7 +25,7 @@ groups:
   - { name: users, maxBytes: 64Mi, loader: Caller, loadTimeoutMilliseconds: 30000, nearCache: Leased }
   - { name: stale, maxBytes: 16Mi, loader: Caller, ttlSeconds: 600, staleWhileRevalidateSeconds: 600 }
   - { name: impatient, maxBytes: 16Mi, loader: Caller, loadTimeoutMilliseconds: 300 }
-  - { name: notes, maxBytes: 16Mi, loader: None, copies: 2 }
+  - { name: notes, maxBytes: 16Mi, loader: None, copies: 2, eviction: Allowed }
 """
 
 

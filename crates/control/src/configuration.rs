@@ -6,7 +6,7 @@ use groupcache_proto::cluster;
 use groupcache_ring::{Library, SharedRing};
 use groupcache_settings::database::Database;
 use groupcache_settings::go_peers;
-use groupcache_settings::group::Group;
+use groupcache_settings::group::{Eviction, Group};
 use groupcache_settings::invalidation::{
     DEFAULT_PURGE_TIMEOUT_MILLISECONDS, DEFAULT_STALENESS_BOUND_SECONDS, DirectWrites,
 };
@@ -76,7 +76,7 @@ fn settings_json(settings: &Settings) -> Value {
     if let Some(go_peers) = &settings.go_peers {
         written["goPeers"] = json!(go_peers);
     }
-    if let Some(redis) = settings.redis.as_ref().filter(|redis| redis.group.is_some()) {
+    if let Some(redis) = settings.redis.as_ref().filter(|redis| redis.group_of(0).is_some()) {
         written["redis"] = json!(redis);
     }
     if settings.invalidation.direct_writes == Some(DirectWrites::Disabled) {
@@ -105,10 +105,20 @@ fn normalized(settings: &Settings) -> Vec<Group> {
 #[must_use]
 pub fn is_equivalent(one: &cluster::Configuration, other: &cluster::Configuration) -> bool {
     let normalized = |wire: &cluster::Configuration| {
-        let written = settings(wire).map_or_else(|_| wire.clone(), |settings| to_wire(&settings));
+        let written = settings(wire).map_or_else(|_| wire.clone(), |settings| to_wire(&shortest(settings)));
         cluster::Configuration { access: wire.access.clone(), longest_staleness_bound_ms: 0, ..written }
     };
     one == other || (normalized(one) == normalized(other) && pending::groups(one) == pending::groups(other))
+}
+
+/// Drops `eviction` and `copies` where they say what their absence means. [`to_wire`] keeps them, so that all releases
+/// write the same text for the same file.
+fn shortest(mut settings: Settings) -> Settings {
+    for group in &mut settings.groups {
+        group.eviction.take_if(|eviction| *eviction == Eviction::Allowed);
+        group.copies.take_if(|copies| *copies == 1);
+    }
+    settings
 }
 
 /// Says why `next` must not replace `current`: it changes an immutable field of a key-value group, which would empty

@@ -41,6 +41,9 @@ const IS_KEY_VALUE: &str =
     "(has(self.loader) ? self.loader == 'None' : self.mode == 'Replicated' && !has(self.loaderName))";
 const WAS_KEY_VALUE: &str = "(has(oldSelf.loader) ? oldSelf.loader == 'None' : oldSelf.mode == 'Replicated' && !has(oldSelf.loaderName))";
 
+/// Whether the group existed before an update, in CEL, for rules with `optionalOldSelf`.
+pub const IS_STORED: &str = "oldSelf.hasValue()";
+
 /// A named keyspace with its own loader, memory budget and TTL.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -64,6 +67,25 @@ const WAS_KEY_VALUE: &str = "(has(oldSelf.loader) ? oldSelf.loader == 'None' : o
         "rule": format!("has(self.maxBytes) || !{IS_KEY_VALUE}"),
         "message": "a key-value group must have maxBytes: only groups that can reload their entries share memory",
         "fieldPath": ".maxBytes",
+    },
+    // Stored groups are exempt, because releases up to 0.8 did not require these fields. Ratcheting is not enough: it
+    // would reject an edit of any other field of such a group.
+    {
+        "rule": format!("self.mode != 'Owned' || !{IS_KEY_VALUE} || (has(self.eviction) && has(self.copies)) || {IS_STORED}"),
+        "optionalOldSelf": true,
+        "message": "a key-value group must state whether it may lose data: write eviction: Allowed and copies: 1 for a cache, or eviction: Forbidden and copies: 2 for sessions, counters and locks",
+        "fieldPath": ".loader",
+    },
+    {
+        "rule": format!("self.mode != 'Replicated' || !{IS_KEY_VALUE} || has(self.eviction) || {IS_STORED}"),
+        "optionalOldSelf": true,
+        "message": "a Replicated group without a loader must state whether it may lose data: write eviction: Allowed for a cache, or eviction: Forbidden for sessions, counters and locks",
+        "fieldPath": ".mode",
+    },
+    {
+        "rule": "has(self.eviction) || !has(oldSelf.eviction) || oldSelf.eviction != 'Forbidden'",
+        "message": "eviction: Forbidden must not be removed: to let the group evict entries, write eviction: Allowed",
+        "fieldPath": ".eviction",
     },
     {
         "rule": "!has(self.copies) || (has(self.loader) && self.loader == 'None' && self.mode == 'Owned')",
@@ -149,7 +171,7 @@ pub struct Group {
     #[schemars(range(min = 1, max = MAX_KEYS))]
     pub max_keys: Option<i64>,
 
-    /// What a key-value group does when it is full. Defaults to `Allowed`.
+    /// What a key-value group does when it is full. Required for a new one. In a stored one, unset means `Allowed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub eviction: Option<Eviction>,
 
@@ -244,7 +266,7 @@ pub struct Group {
     pub compression: Option<Compression>,
 
     /// Replication factor of an Owned key-value group (`loader: None`). With 2, entries survive the loss of one node
-    /// and use twice the memory. Defaults to 1. Immutable.
+    /// and use twice the memory. Required for a new group. In a stored one, unset means 1. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = MAX_COPIES))]
     pub copies: Option<i32>,
@@ -254,9 +276,8 @@ pub struct Group {
     #[serde(default)]
     pub on_quorum_loss: OnQuorumLoss,
 
-    /// Whether clients may flush the group: `DELETE` on its keys, the gRPC call `Flush`, and `FLUSHDB` or `FLUSHALL`.
-    /// A flush sends all traffic to the source, and an HTTP client can request one by accident, with an empty key.
-    /// Change feeds flush the group in any case. Defaults to `Allowed`.
+    /// Whether clients may flush the group: `Flush` over HTTP or gRPC, and `FLUSHDB` or `FLUSHALL`. A flush sends all
+    /// traffic to the source. Change feeds flush the group in any case. Defaults to `Allowed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub flush: Option<Flush>,
 
@@ -451,13 +472,13 @@ pub enum GroupLoader {
     Caller,
 }
 
-/// What a key-value group does when it is full. Defaults to `Allowed`.
+/// What a key-value group does when it is full. Required for a new one. In a stored one, unset means `Allowed`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Eviction {
-    /// Evict the least used entries.
+    /// Evict the least used entries. For caches.
     #[default]
     Allowed,
-    /// Reject writes that need more memory, like `noeviction` in Redis. Recommended for locks and rate limits.
+    /// Reject writes that need more memory, like `noeviction` in Redis. For sessions, counters and locks.
     Forbidden,
 }
 

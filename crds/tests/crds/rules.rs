@@ -310,8 +310,14 @@ fn only_read_through_groups_may_omit_their_budget() {
         &[more(json!({"name": "more", "mode": "Replicated", "loaderName": "people"}))],
     ]);
     assert_rejected(&[
-        (&[more(json!({"name": "more", "loader": "None"}))], "a key-value group must have maxBytes"),
-        (&[more(json!({"name": "more", "mode": "Replicated"}))], "a key-value group must have maxBytes"),
+        (
+            &[more(json!({"name": "more", "loader": "None", "copies": 1, "eviction": "Allowed"}))],
+            "a key-value group must have maxBytes",
+        ),
+        (
+            &[more(json!({"name": "more", "mode": "Replicated", "eviction": "Allowed"}))],
+            "a key-value group must have maxBytes",
+        ),
         (&[("/spec/groups/0/maxBytes", json!("179Mi")), more(json!({"name": "more"}))], "they are 180Mi"),
     ]);
 }
@@ -344,17 +350,18 @@ fn the_object_in_the_charts_notes_is_valid() {
 
 #[test]
 fn databases_of_redis_name_groups() {
-    let redis = |group: Option<&str>, of_database: &str| {
-        let mut redis = json!({"databases": [{"number": 1, "group": of_database}]});
+    let redis = |group: Option<&str>, number: i32, of_database: &str| {
+        let mut redis = json!({"databases": [{"number": number, "group": of_database}]});
         if let Some(group) = group {
             redis["group"] = json!(group);
         }
         [("/spec/redis", redis)]
     };
-    assert_accepted(&[&redis(Some("users"), "users")]);
+    assert_accepted(&[&redis(Some("users"), 1, "users"), &redis(None, 0, "users")]);
     assert_rejected(&[
-        (&redis(Some("users"), "carts"), "redis.databases[].group must name an entry of groups"),
-        (&redis(None, "users"), "redis.group must be set"),
+        (&redis(Some("users"), 1, "carts"), "redis.databases[].group must name an entry of groups"),
+        (&redis(None, 1, "users"), "redis.group must be set"),
+        (&redis(Some("users"), 0, "users"), "but not both"),
     ]);
 }
 

@@ -2,13 +2,14 @@
 
 use std::sync::LazyLock;
 
-use groupcache_crds::manifest;
+use groupcache_crds::{manifest, schema};
 use kube::core::cel;
 use serde_json::{Value, json};
 
+/// The schema of the nodes, because the validator has no `optionalOldSelf` like that of an API server.
 pub(crate) static SCHEMA: LazyLock<Value> = LazyLock::new(|| {
     let definition = manifest::definition().expect("the definition");
-    definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"].clone()
+    serde_json::from_str(&schema::compact(&definition)).expect("JSON")
 });
 
 pub(crate) fn valid_object() -> Value {

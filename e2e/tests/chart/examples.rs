@@ -13,7 +13,7 @@ use groupcache_tools::progress::Progress;
 use groupcache_tools::{host, markdown, run};
 use walkdir::WalkDir;
 
-use crate::{empty_objects, refusals};
+use crate::{empty_objects, refusals, stored_groups};
 
 /// The CacheCluster CRD, relative to the repository root.
 const DEFINITION: &str = "crds/cacheclusters.yaml";
@@ -43,6 +43,7 @@ pub(crate) fn run(server: &ApiServer, namespace: &str, node: &Path, progress: &P
         progress.step(&format!("the API server accepts: {file}"), || check_golden(server, file))?;
     }
     progress.step("an empty object turns no feature off", || empty_objects::run(server, namespace))?;
+    progress.step("stored key-value groups stay editable", || stored_groups::run(server, namespace))?;
     refusals::run(server, namespace, node, progress)
 }
 

@@ -8,5 +8,6 @@ mod files;
 mod helm;
 mod pods;
 mod refusals;
+mod stored_groups;
 mod templates;
 mod values;

@@ -56,6 +56,10 @@ fn invalid_values() -> Vec<InvalidValue> {
         invalid("/spec/groups/0/negativeTtl", json!(1)),
         invalid("/spec/groups/1", json!({"name": "users", "maxBytes": "1Mi"}))
             .reported_as(&["spec.groups[1]", "Duplicate value"]),
+        invalid("/spec/groups/1", json!({"name": "locks", "maxBytes": "1Mi", "loader": "None", "copies": 2}))
+            .reported_as(&["eviction: Allowed and copies: 1", "eviction: Forbidden and copies: 2"]),
+        invalid("/spec/groups/1", json!({"name": "flags", "maxBytes": "1Mi", "mode": "Replicated"}))
+            .reported_as(&["eviction: Allowed", "eviction: Forbidden"]),
         invalid("/spec/loaders/0/grpc", json!({"target": "people:9000"}))
             .reported_as(&["spec.loaders[0].grpc", "exactly one of grpc, http and sql must be set"]),
         invalid("/spec/tls", json!({"peer": {"mode": "CaSecret"}})),

@@ -15,8 +15,7 @@ const AMD64: &str = "x86_64-unknown-linux-gnu";
 const ARM64: &str = "aarch64-unknown-linux-gnu";
 const KEYS: usize = 30;
 /// A key-value group, in which a node finds a value only if it computes the same owner as the writer.
-const CONFIG: &str =
-    "resources: { limits: { memory: 256Mi } }\ngroups: [{ name: notes, loader: None, maxBytes: 16Mi }]\n";
+const CONFIG: &str = "resources: { limits: { memory: 256Mi } }\ngroups: [{ name: notes, loader: None, copies: 1, eviction: Allowed, maxBytes: 16Mi }]\n";
 
 /// Checks that nodes of both architectures form a ring, agree on the owners of keys, and read each other's writes.
 pub(crate) fn check(package: &Path, progress: &Progress) -> Result<()> {

@@ -35,7 +35,7 @@ pub(crate) fn start_redis(folder: &tempfile::TempDir) -> Result<(ChildProcess, S
     Ok((server, address))
 }
 
-/// A group with the size limits of the example in the manual.
+/// A group with the eviction and the size limits of the example in the manual.
 fn configuration() -> Result<Value> {
     let page = page::file("docs/redis.md")?;
     let setting = |name: &str| {
@@ -45,9 +45,10 @@ fn configuration() -> Result<Value> {
     Ok(json!({
         "resources": {"limits": {"memory": "512Mi"}},
         "groups": [{
-            "name": "cache", "loader": "None", "copies": 2, "maxBytes": "128Mi",
+            "name": "cache", "loader": "None", "copies": 2, "eviction": setting("eviction:")?, "maxBytes": "128Mi",
             "maxKeyBytes": setting("maxKeyBytes:")?.parse::<u32>()?, "maxValueBytes": setting("maxValueBytes:")?,
         }],
+        "redis": {"databases": [{"number": 0, "group": "cache"}]},
     }))
 }
 

@@ -23,7 +23,7 @@ fn serve() -> Result<String> {
         "resources": {"limits": {"memory": "512Mi"}},
         "groups": [
             {"name": "unicode", "loaderName": "source", "maxBytes": "16Mi"},
-            {"name": "sessions", "loader": "None", "copies": 2, "maxBytes": "16Mi"},
+            {"name": "sessions", "loader": "None", "copies": 2, "eviction": "Allowed", "maxBytes": "16Mi"},
         ],
         "loaders": [{"name": "source", "http": {"url": source.url()}}],
         "invalidation": {"stalenessBoundSeconds": 2},

@@ -144,7 +144,7 @@ fn run(
     lan.enter()?;
     let configuration = json!({
         "resources": {"limits": {"memory": "512Mi"}},
-        "groups": [{"name": "sessions", "mode": "Replicated", "maxBytes": "16Mi"}],
+        "groups": [{"name": "sessions", "mode": "Replicated", "eviction": "Allowed", "maxBytes": "16Mi"}],
     });
     let nodes = Nodes::join_at(&lan.nodes, name, &configuration)?;
     let data = nodes.data();

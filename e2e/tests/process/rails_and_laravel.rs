@@ -12,11 +12,11 @@ use serde_json::json;
 use crate::frameworks::start_redis;
 
 fn run() -> Result<()> {
-    let group = |name| json!({"name": name, "mode": "Replicated", "maxBytes": "32Mi"});
+    let group = |name| json!({"name": name, "mode": "Replicated", "eviction": "Allowed", "maxBytes": "32Mi"});
     let configuration = json!({
         "resources": {"limits": {"memory": "512Mi"}},
         "groups": [group("app"), group("cache")],
-        "redis": {"group": "app", "databases": [{"number": 1, "group": "cache"}]},
+        "redis": {"databases": [{"number": 0, "group": "app"}, {"number": 1, "group": "cache"}]},
     });
     let nodes = Nodes::start_with("rails_and_laravel", 3, &configuration)?;
     let folder = tempfile::tempdir()?;

@@ -61,7 +61,7 @@ fn run_caches() -> Result<()> {
     let libraries = settings::path("REDIS_CLIENTS")?;
     let configuration = json!({
         "resources": {"limits": {"memory": "512Mi"}},
-        "groups": [{"name": "cache", "mode": "Replicated", "maxBytes": "64Mi"}],
+        "groups": [{"name": "cache", "mode": "Replicated", "eviction": "Allowed", "maxBytes": "64Mi"}],
     });
     let nodes = Nodes::start_with("redis_caches", 3, &configuration)?;
     let [first, second] = [0, 1].map(|node: usize| nodes.nodes[node].redis().to_string());

@@ -39,8 +39,8 @@ fn restart_all(name: &str, discovery: Discovery) -> Result<String> {
         "groups": [
             {"name": "counters", "loaderName": "source", "maxBytes": "16Mi"},
             {"name": "unicode", "loaderName": "source", "maxBytes": "16Mi"},
-            {"name": "sessions", "loader": "None", "copies": 2, "maxBytes": "16Mi"},
-            {"name": "flags", "mode": "Replicated", "maxBytes": "16Mi"},
+            {"name": "sessions", "loader": "None", "copies": 2, "eviction": "Allowed", "maxBytes": "16Mi"},
+            {"name": "flags", "mode": "Replicated", "eviction": "Allowed", "maxBytes": "16Mi"},
         ],
         "loaders": [{"name": "source", "http": {"url": source.url()}}],
     });

@@ -54,9 +54,9 @@ fn configuration(counters: &CountingSource, keys: &CountingSource) -> Value {
             {"name": READ_THROUGH_GROUPS[1].0, "loaderName": "counters", "mode": "Replicated", "maxBytes": "16Mi"},
             {"name": READ_THROUGH_GROUPS[2].0, "loaderName": "counters", "zoneCopies": "Enabled", "maxBytes": "8Mi"},
             {"name": batches::GROUP, "loaderName": "counters", "maxBytes": "8Mi"},
-            {"name": GROUPS[0], "loader": "None", "maxBytes": "16Mi"},
-            {"name": GROUPS[1], "loader": "None", "copies": 2, "maxBytes": "16Mi"},
-            {"name": GROUPS[2], "mode": "Replicated", "maxBytes": "16Mi"},
+            {"name": GROUPS[0], "loader": "None", "copies": 1, "eviction": "Allowed", "maxBytes": "16Mi"},
+            {"name": GROUPS[1], "loader": "None", "copies": 2, "eviction": "Allowed", "maxBytes": "16Mi"},
+            {"name": GROUPS[2], "mode": "Replicated", "eviction": "Allowed", "maxBytes": "16Mi"},
         ],
         "loaders": [
             {"name": "counters", "http": {"url": counters.url()}},

@@ -151,7 +151,7 @@ mod tests {
     fn a_spec_whose_groups_have_no_loader_is_not_taken_for_the_short_form() {
         let spec = "
 resources: { limits: { memory: 256Mi } }
-groups: [{ name: pages, loader: None, copies: 2, maxBytes: 64Mi }]
+groups: [{ name: pages, loader: None, copies: 2, eviction: Allowed, maxBytes: 64Mi }]
 loaders: []
 ";
         let own = parse(spec).unwrap();
@@ -164,6 +164,25 @@ loaders: []
         ] {
             let error = format!("{:#}", parse(&spec.replace(from, to)).unwrap_err());
             assert!(error.contains(expected), "{to}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_key_value_group_states_whether_it_may_lose_data() {
+        let with =
+            |fields: &str| parse(&format!("loaders: []\ngroups: [{{name: a, maxBytes: 8Mi, {fields}}}]"));
+        let owned = ["eviction: Allowed and copies: 1", "eviction: Forbidden and copies: 2"];
+        let replicated = ["eviction: Allowed for a cache", "eviction: Forbidden for sessions"];
+        for (fields, choices, missing) in [
+            ("loader: None", owned, "eviction: Allowed, copies: 1"),
+            ("loader: None, copies: 2", owned, "eviction: Forbidden"),
+            ("loader: None, eviction: Forbidden", owned, "copies: 2"),
+            ("mode: Replicated", replicated, "eviction: Allowed"),
+            ("mode: Replicated, loader: None", replicated, "eviction: Forbidden"),
+        ] {
+            let error = with(fields).unwrap_err().to_string();
+            assert!(choices.iter().all(|choice| error.contains(choice)), "{fields}: {error}");
+            with(&format!("{fields}, {missing}")).unwrap();
         }
     }
 
@@ -197,7 +216,7 @@ loaders: [{ name: people, http: { url: 'http://people/{key}' } }]
 
     #[test]
     fn the_memory_limit_may_come_from_elsewhere() {
-        let groups = "groups: [{name: a, loader: Caller}, {name: b, loader: None, maxBytes: 64Gi}]";
+        let groups = "groups: [{name: a, loader: Caller}, {name: b, loader: None, copies: 1, eviction: Allowed, maxBytes: 64Gi}]";
         let header = "apiVersion: groupcache.dev/v1alpha1\nkind: CacheCluster\nmetadata: {name: c}";
         let expected = parse(groups).unwrap();
         assert_eq!(expected.memory_limit, None);

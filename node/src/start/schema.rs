@@ -46,7 +46,8 @@ pub(crate) fn check(object: &Value, before: Option<&Value>) -> Result<Value, Vec
     if !errors.is_empty() {
         return Err(errors);
     }
-    match validate_compiled(&RULES, &object, before) {
+    let before = before.map(|before| with_groups_in_order_of(before, &object));
+    match validate_compiled(&RULES, &object, before.as_ref()) {
         Ok(()) => Ok(object),
         // Rules about whole objects, like all of ours, do not repeat the value.
         Err(broken) => Err(broken
@@ -59,6 +60,19 @@ pub(crate) fn check(object: &Value, before: Option<&Value>) -> Result<Value, Vec
             })
             .collect()),
     }
+}
+
+/// An API server compares the groups of the same name, but the validator those at the same position. A new group is
+/// compared with itself.
+fn with_groups_in_order_of(before: &Value, object: &Value) -> Value {
+    let mut groups = Vec::new();
+    for group in object["spec"]["groups"].as_array().into_iter().flatten() {
+        let mut earlier = before["spec"]["groups"].as_array().into_iter().flatten();
+        groups.push(earlier.find(|old| old["name"] == group["name"]).unwrap_or(group).clone());
+    }
+    let mut before = before.clone();
+    before["spec"]["groups"] = Value::Array(groups);
+    before
 }
 
 /// An API server checks the name before the definition's rules, which read it.
@@ -234,12 +248,34 @@ mod tests {
     }
 
     #[test]
+    fn an_edit_compares_the_groups_of_the_same_name() {
+        let with =
+            |groups: Value| object(&json!({"resources": {"limits": {"memory": "256Mi"}}, "groups": groups}));
+        let users = json!({"name": "users", "loader": "Caller"});
+        let mut locks = json!({
+            "name": "locks", "loader": "None", "copies": 2, "eviction": "Forbidden", "maxBytes": "8Mi",
+        });
+        let before = check(&with(json!([locks])), None).unwrap();
+        check(&with(json!([users, locks])), Some(&before)).unwrap();
+        locks["copies"] = json!(1);
+        let errors = check(&with(json!([users, locks])), Some(&before)).unwrap_err();
+        assert!(errors.len() == 1 && errors[0].starts_with("spec.groups[1].loader: "), "{errors:?}");
+    }
+
+    #[test]
     fn a_replicated_group_needs_no_loader_and_keeps_its_mode() {
         let spec =
             |group: Value| object(&json!({"resources": {"limits": {"memory": "256Mi"}}, "groups": [group]}));
-        let group = json!({"name": "sessions", "mode": "Replicated", "maxBytes": "64Mi", "maxKeys": 1000});
+        let group = json!({
+            "name": "sessions", "mode": "Replicated", "eviction": "Allowed", "maxBytes": "64Mi", "maxKeys": 1000,
+        });
         let before = check(&spec(group.clone()), None).unwrap();
         assert!(check(&spec(group.clone()), Some(&before)).is_ok());
+        // The edited file must also be valid at the next start.
+        let mut unstated = group.clone();
+        unstated["eviction"] = Value::Null;
+        let errors = check(&spec(unstated), Some(&before)).unwrap_err();
+        assert!(errors[0].contains("must state whether it may lose data"), "{errors:?}");
         let mut none = group.clone();
         none["maxKeys"] = json!(0);
         let errors = check(&spec(none), None).unwrap_err();
@@ -248,8 +284,11 @@ mod tests {
         owned["groups"] = json!([{"name": "sessions", "maxBytes": "64Mi"}]);
         let errors = check(&object(&owned), Some(&before)).unwrap_err();
         assert!(errors[0].contains("mode must not change"), "{errors:?}");
-        let copies =
-            |copies| spec(json!({"name": "pages", "loader": "None", "copies": copies, "maxBytes": "64Mi"}));
+        let copies = |copies| {
+            spec(json!({
+                "name": "pages", "loader": "None", "copies": copies, "eviction": "Allowed", "maxBytes": "64Mi",
+            }))
+        };
         let errors = check(&copies(2), Some(&check(&copies(1), None).unwrap())).unwrap_err();
         assert!(errors[0].contains("loader: None and copies must not change"), "{errors:?}");
         let mut stale = group;

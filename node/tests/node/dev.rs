@@ -154,14 +154,14 @@ async fn a_spec_without_resources_runs_and_is_announced_when_it_caches() {
 #[test]
 fn it_prints_its_redis_port_and_commands_for_a_key_value_group() {
     let [data, redis] = [(); 2].map(|()| free_port().port());
-    let spec = "{replicas: 1, redis: {}, resources: {limits: {memory: 256Mi}}, groups: [{name: app, loader: None, maxBytes: 8Mi}]}";
+    let spec = "{replicas: 1, redis: {}, resources: {limits: {memory: 256Mi}}, groups: [{name: app, loader: None, copies: 1, eviction: Allowed, maxBytes: 8Mi}]}";
     let mut process = start(dev_command(data).arg(format!("--redis-port={redis}")), spec);
     let lines = BufReader::new(process.child.stdout.as_mut().unwrap()).lines().map(Result::unwrap);
     let printed: String =
         lines.take_while(|line| !line.contains("Ctrl-C") && !line.contains("no groups")).collect();
     for expected in [
         format!("Redis 127.0.0.1:{redis}"),
-        format!("redis-cli -h 127.0.0.1 -p {redis} SET app:KEY hello"),
+        format!("redis-cli -h 127.0.0.1 -p {redis} SET KEY hello"),
         format!("curl -X PUT -d hello http://127.0.0.1:{data}/v1/groups/app/keys/KEY"),
     ] {
         assert!(printed.contains(&expected), "{expected} is missing in {printed}");

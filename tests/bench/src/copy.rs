@@ -177,7 +177,7 @@ fn adopt(nodes: &[&Node], sequence: u64) -> anyhow::Result<()> {
     let version = Version::new(1, sequence);
     let snapshot = Snapshot::new("bench", version, version, vec!["a".to_owned()], members)
         .map_err(|errors| anyhow::anyhow!("{errors:?}"))?;
-    let group = json!({"name": GROUP, "mode": "Replicated", "maxBytes": "2Gi"});
+    let group = json!({"name": GROUP, "mode": "Replicated", "eviction": "Allowed", "maxBytes": "2Gi"});
     let settings = json!({"groups": [group], "loaders": []}).to_string();
     let configuration = Configuration { settings, ..Configuration::default() };
     let signed: SignedSnapshot = convert::unsigned(&convert::snapshot_to_wire(&snapshot, configuration));

@@ -40,11 +40,11 @@ pub(crate) fn settings() -> Value {
          "staleWhileRevalidateSeconds": 1, "earlyRefreshPercent": 20, "zoneCopies": "Enabled"},
         {"name": FILES.name, "loaderName": "http", "maxBytes": "64Mi"},
         {"name": FUNCTIONS.name, "loader": "Caller", "maxBytes": "16Mi", "ttlSeconds": 60, "nearCache": "Leased"},
-        {"name": SESSIONS.name, "loader": "None", "maxBytes": "16Mi", "copies": 2},
-        {"name": RESULTS.name, "loader": "None", "maxBytes": "16Mi"},
-        {"name": FRAGMENTS.name, "loader": "None", "maxBytes": "4Mi", "hotCachePercent": 0},
-        {"name": UPLOADS.name, "loader": "None", "maxBytes": "64Mi", "hotCachePercent": 0},
-        {"name": FLAGS.name, "loader": "None", "maxBytes": "4Mi", "mode": "Replicated"},
+        {"name": SESSIONS.name, "loader": "None", "maxBytes": "16Mi", "copies": 2, "eviction": "Allowed"},
+        {"name": RESULTS.name, "loader": "None", "copies": 1, "eviction": "Allowed", "maxBytes": "16Mi"},
+        {"name": FRAGMENTS.name, "loader": "None", "copies": 1, "eviction": "Allowed", "maxBytes": "4Mi", "hotCachePercent": 0},
+        {"name": UPLOADS.name, "loader": "None", "copies": 1, "eviction": "Allowed", "maxBytes": "64Mi", "hotCachePercent": 0},
+        {"name": FLAGS.name, "loader": "None", "eviction": "Allowed", "maxBytes": "4Mi", "mode": "Replicated"},
     ])
 }
 

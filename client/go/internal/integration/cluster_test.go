@@ -29,7 +29,7 @@ const configuration = `
 resources: { limits: { memory: 2Gi } }
 groups:
   - { name: users, maxBytes: 64Mi, ttlSeconds: 3600 }
-  - { name: notes, maxBytes: 64Mi, loader: None, copies: 2 }
+  - { name: notes, maxBytes: 64Mi, loader: None, copies: 2, eviction: Allowed }
   - { name: rows, maxBytes: 64Mi, loader: Caller, loadTimeoutMilliseconds: 30000, nearCache: Leased }
   - { name: stale, maxBytes: 16Mi, loader: Caller, ttlSeconds: 600, staleWhileRevalidateSeconds: 600 }
   - { name: hasty, maxBytes: 16Mi, loader: Caller, loadTimeoutMilliseconds: 2000 }

@@ -337,6 +337,24 @@ fn a_pooled_group_needs_a_loader_and_memory_for_its_largest_value() {
 }
 
 #[test]
+fn writing_down_what_absent_copies_and_eviction_mean_changes_nothing() {
+    let with = |fields: &str| {
+        let groups = format!("groups: [{{ name: pages, loader: None, maxBytes: 8Mi{fields} }}, ");
+        configuration(&parse(&VALID.replace("groups: [", &groups))).unwrap()
+    };
+    let stored = with("");
+    for fields in [", copies: 1", ", eviction: Allowed", ", copies: 1, eviction: Allowed"] {
+        let stated = with(fields);
+        assert!(is_equivalent(&stored, &stated), "{fields}");
+        assert_eq!(immutable_change(&stored, &stated), None, "{fields}");
+        assert_eq!(immutable_change(&stated, &stored), None, "{fields}");
+    }
+    for fields in [", copies: 2", ", eviction: Forbidden"] {
+        assert!(!is_equivalent(&stored, &with(fields)), "{fields}");
+    }
+}
+
+#[test]
 fn a_group_that_callers_load_converts_back() {
     for mode in ["Owned", "Replicated"] {
         let spec = parse(

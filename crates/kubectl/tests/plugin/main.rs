@@ -53,7 +53,7 @@ impl Installation {
     async fn start() -> Self {
         let spec = json!({
             "resources": {"limits": {"memory": "1Gi"}},
-            "groups": [{"name": "carts", "mode": "Replicated", "maxBytes": "16Mi"}],
+            "groups": [{"name": "carts", "mode": "Replicated", "eviction": "Allowed", "maxBytes": "16Mi"}],
             "invalidation": {"stalenessBoundSeconds": 2},
             "tls": {"data": {"secretName": "certificate"}},
             "access": {"secretName": "tokens", "tokens": [{"name": "writer", "verbs": ["Set"]}, {"name": "reader", "verbs": ["Get"]}]},

@@ -21,17 +21,17 @@ fn the_definition_and_the_nodes_accept_the_same_settings_for_each_kind() {
         (json!({"loader": "Caller", "maxBytes": null, "negativeTtlSeconds": 5}), true),
         (json!({"loader": "Caller", "mode": "Replicated", "nearCache": "Leased"}), true),
         (json!({"loader": "Caller", "loadTimeoutMilliseconds": 100}), true),
-        (json!({"loader": "None", "eviction": "Forbidden", "nearCache": "Unleased"}), true),
+        (json!({"loader": "None", "copies": 2, "eviction": "Forbidden", "nearCache": "Unleased"}), true),
         (json!({"mode": "Replicated", "eviction": "Forbidden"}), true),
         (json!({"eviction": "Allowed", "nearCache": "Leased"}), true),
         (json!({"loader": "Caller", "compression": "Enabled"}), true),
-        (json!({"loader": "None", "compression": "Disabled"}), true),
-        (json!({"loader": "None", "compression": "Enabled"}), false),
+        (json!({"loader": "None", "copies": 1, "eviction": "Allowed", "compression": "Disabled"}), true),
+        (json!({"loader": "None", "copies": 1, "eviction": "Allowed", "compression": "Enabled"}), false),
         (json!({"loader": "Caller", "copies": 2}), false),
         (json!({"loader": "Caller", "loaderName": "people"}), false),
         (json!({"loader": "Caller", "eviction": "Forbidden"}), false),
-        (json!({"loader": "None", "maxBytes": null}), false),
-        (json!({"mode": "Replicated", "nearCache": "Leased"}), false),
+        (json!({"loader": "None", "copies": 1, "eviction": "Allowed", "maxBytes": null}), false),
+        (json!({"mode": "Replicated", "eviction": "Allowed", "nearCache": "Leased"}), false),
         (json!({"loadTimeoutMilliseconds": 100}), false),
     ] {
         let object = object(&fields);
@@ -49,7 +49,10 @@ fn callers_and_a_named_loader_can_replace_each_other_but_not_a_key_value_group()
     for mode in ["Owned", "Replicated"] {
         let callers = object(&json!({"mode": mode, "loader": "Caller"}));
         let named = object(&json!({"mode": mode, "loaderName": "people"}));
-        let key_value = object(&json!({"mode": mode, "loader": "None"}));
+        let copies = (mode == "Owned").then_some(1);
+        let key_value =
+            object(&json!({"mode": mode, "loader": "None", "copies": copies, "eviction": "Allowed"}));
+        assert!(may_change(&key_value, &key_value), "{mode}");
         assert!(may_change(&callers, &named) && may_change(&named, &callers), "{mode}");
         assert!(!may_change(&callers, &key_value) && !may_change(&key_value, &callers), "{mode}");
     }

@@ -24,9 +24,9 @@ use serde_json::json;
 
 const GROUPS: [&str; 4] = [
     "{name: replicated-counters, maxBytes: 8Mi, mode: Replicated, loaderName: counters}",
-    "{name: single, maxBytes: 8Mi, loader: None, copies: 1}",
-    "{name: sessions, maxBytes: 8Mi, loader: None, copies: 2}",
-    "{name: flags, maxBytes: 8Mi, mode: Replicated}",
+    "{name: single, maxBytes: 8Mi, loader: None, copies: 1, eviction: Allowed}",
+    "{name: sessions, maxBytes: 8Mi, loader: None, copies: 2, eviction: Allowed}",
+    "{name: flags, maxBytes: 8Mi, mode: Replicated, eviction: Allowed}",
 ];
 const KEY_VALUE_GROUPS: [&str; 3] = ["single", "sessions", "flags"];
 const FAULTS: usize = 30;

@@ -22,9 +22,9 @@ use groupcache_e2e::stopped;
 use crate::alone::heals::kill;
 
 const GROUPS: [&str; 3] = [
-    "{name: one, maxBytes: 8Mi, loader: None}",
-    "{name: two, maxBytes: 8Mi, loader: None, copies: 2}",
-    "{name: all, maxBytes: 8Mi, mode: Replicated}",
+    "{name: one, maxBytes: 8Mi, loader: None, copies: 1, eviction: Allowed}",
+    "{name: two, maxBytes: 8Mi, loader: None, copies: 2, eviction: Allowed}",
+    "{name: all, maxBytes: 8Mi, mode: Replicated, eviction: Allowed}",
 ];
 const BOUND_SECONDS: u32 = 2;
 /// The duration of a fault, and the time after it until the status is up to date: longer than a lease and than the

@@ -18,7 +18,7 @@ use groupcache_e2e::sources::Sources;
 use groupcache_e2e::{http, wait};
 use serde_json::{Value, json};
 
-const GROUP: [&str; 1] = ["{name: single, maxBytes: 8Mi, loader: None, copies: 1}"];
+const GROUP: [&str; 1] = ["{name: single, maxBytes: 8Mi, loader: None, copies: 1, eviction: Allowed}"];
 const NODES: u32 = 4;
 /// With this many batches, every node holds some of the entries.
 const BATCHES: usize = 5;

@@ -13,8 +13,8 @@ use groupcache_e2e::sources::Sources;
 use groupcache_e2e::timed_writes::TimedWrites;
 
 const KEY_VALUE_GROUPS: [&str; 2] = [
-    "{name: sessions, maxBytes: 8Mi, loader: None, copies: 2}",
-    "{name: flags, maxBytes: 8Mi, mode: Replicated}",
+    "{name: sessions, maxBytes: 8Mi, loader: None, copies: 2, eviction: Allowed}",
+    "{name: flags, maxBytes: 8Mi, mode: Replicated, eviction: Allowed}",
 ];
 
 /// Catches: a node that exits without releasing its lease; a Remove that waits for a pod that is gone or just starting.

@@ -38,7 +38,8 @@ use crate::alone::upgraded::neighbors::Neighbors;
 /// With fewer, every write goes to all nodes.
 const NODES: u32 = 4;
 
-/// The groups in addition to the Owned read-through groups that every cluster has.
+/// The groups in addition to the Owned read-through groups that every cluster has. The key-value groups lack fields
+/// that only new ones must have.
 const EXTRA_GROUPS: [&str; 6] = [
     "{name: batches, maxBytes: 4Mi, loaderName: counters}",
     "{name: direct-counters, maxBytes: 4Mi, loaderName: counters, hotCachePercent: 0}",

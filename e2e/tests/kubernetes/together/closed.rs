@@ -59,7 +59,7 @@ impl<'a> Nodes<'a> {
             "invalidation": {"stalenessBoundSeconds": 2},
             "resources": {"limits": {"memory": "128Mi"}, "requests": {"cpu": "50m", "memory": "64Mi"}},
             "redis": {},
-            "groups": [{"name": "pages", "maxBytes": "4Mi", "loader": "None"}],
+            "groups": [{"name": "pages", "maxBytes": "4Mi", "loader": "None", "copies": 1, "eviction": "Allowed"}],
         });
         let object = json!({
             "apiVersion": "groupcache.dev/v1alpha1", "kind": "CacheCluster", "metadata": {"name": NAME}, "spec": spec,
@@ -116,7 +116,7 @@ impl<'a> Nodes<'a> {
 
     fn check_refused_over_http(&self, token: Option<&str>) -> Result<()> {
         for (method, path) in
-            [("GET", KEY), ("PUT", KEY), ("DELETE", KEY), ("DELETE", "/v1/groups/pages/keys")]
+            [("GET", KEY), ("PUT", KEY), ("DELETE", KEY), ("DELETE", "/v1/groups/pages/all-keys")]
         {
             let response = self.call(self.addresses[0], method, path, token)?;
             ensure!(response.status == 401 && names_secret(&response.body), "{method} {path}: {response:?}");
@@ -136,8 +136,7 @@ impl<'a> Nodes<'a> {
     }
 
     fn check_refused_over_redis(&self, token: Option<&str>) -> Result<()> {
-        let mut commands =
-            vec![vec!["GET", "pages:home"], vec!["SET", "pages:home", "other"], vec!["FLUSHDB"]];
+        let mut commands = vec![vec!["GET", "home"], vec!["SET", "home", "other"], vec!["FLUSHDB"]];
         if let Some(token) = token {
             commands.insert(0, vec!["AUTH", token]);
         }
@@ -161,7 +160,7 @@ impl<'a> Nodes<'a> {
             // kube-proxy follows the pods with a delay.
             let mut connection =
                 wait::until("the Service", LIMIT, || Ok(redis::Connection::open(service, LIMIT)?))?;
-            Ok([connection.call(&["AUTH", token])?, connection.call(&["GET", "pages:home"])?])
+            Ok([connection.call(&["AUTH", token])?, connection.call(&["GET", "home"])?])
         })?;
         ensure!(replies == ["+OK", &format!("={VALUE}")], "{replies:?}");
         Ok(())

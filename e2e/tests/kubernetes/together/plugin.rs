@@ -29,7 +29,7 @@ spec:
   invalidation: {{stalenessBoundSeconds: 2}}
   resources: {{limits: {{memory: 128Mi}}, requests: {{cpu: 50m, memory: 64Mi}}}}
   access: {{secretName: tokens, tokens: [{{name: shop, verbs: [Get, Set]}}]}}
-  groups: [{{name: sessions, maxBytes: 16Mi, loader: None}}]
+  groups: [{{name: sessions, maxBytes: 16Mi, loader: None, copies: 1, eviction: Allowed}}]
   podOverrides: {{containers: [{{name: cache, env: [{env}]}}]}}
 "
     )

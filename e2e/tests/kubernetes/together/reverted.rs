@@ -8,7 +8,7 @@ use groupcache_e2e::namespace::scenario;
 use groupcache_e2e::scenario::format_time;
 use groupcache_e2e::sources::Sources;
 
-const GROUP: [&str; 1] = ["{name: sessions, maxBytes: 8Mi, loader: None, copies: 2}"];
+const GROUP: [&str; 1] = ["{name: sessions, maxBytes: 8Mi, loader: None, copies: 2, eviction: Allowed}"];
 
 /// Catches: a rollout that waits for the first repaired pod to be ready, which waits for a majority.
 #[test]

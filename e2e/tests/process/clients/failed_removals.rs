@@ -213,7 +213,7 @@ fn group_of(language: Language) -> String {
 /// No value expires, so only a repeat can remove one.
 fn start_nodes(name: &str) -> Result<Nodes> {
     let mut groups: Vec<Value> =
-        vec![json!({"name": LOCKS, "loader": "None", "copies": 2, "maxBytes": "8Mi"})];
+        vec![json!({"name": LOCKS, "loader": "None", "copies": 2, "eviction": "Allowed", "maxBytes": "8Mi"})];
     for name in FAILED_REMOVALS.supported().into_iter().map(group_of) {
         groups.push(json!({"name": name, "loader": "Caller", "nearCache": "Leased", "maxBytes": "8Mi"}));
     }

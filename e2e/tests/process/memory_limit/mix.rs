@@ -76,9 +76,10 @@ impl Cluster {
     fn start(name: &str, setup: Setup) -> Result<Self> {
         let source = CompressibleSource::start()?;
         let groups: Vec<String> = (0..(setup.groups - 1).max(1)).map(|number| format!("g{number}")).collect();
-        let mut specs = vec![
-            json!({"name": KEY_VALUE_GROUP, "loader": "None", "maxBytes": format!("{KEY_VALUE_MIB}Mi")}),
-        ];
+        let mut specs = vec![json!({
+            "name": KEY_VALUE_GROUP, "loader": "None", "copies": 1, "eviction": "Allowed",
+            "maxBytes": format!("{KEY_VALUE_MIB}Mi"),
+        })];
         for name in &groups {
             specs.push(json!({
                 "name": name, "loaderName": "source", "maxValueBytes": "128Ki", "ttlSeconds": 3600, "staleIfErrorSeconds": 3600,

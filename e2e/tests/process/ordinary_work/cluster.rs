@@ -84,9 +84,10 @@ impl Setup {
                 group["maxBytes"] = format!("{mib}Mi").into();
             }
         }
-        groups.push(
-            json!({"name": KEY_VALUE_GROUP, "loader": "None", "maxBytes": "2Mi", "maxValueBytes": "32Ki"}),
-        );
+        groups.push(json!({
+            "name": KEY_VALUE_GROUP, "loader": "None", "copies": 1, "eviction": "Allowed",
+            "maxBytes": "2Mi", "maxValueBytes": "32Ki",
+        }));
         // The slowest source takes longer than the default timeout.
         let url = format!("http://{source}/keys/{{key}}");
         let loader = |name| json!({"name": name, "http": {"url": url}, "timeoutMilliseconds": 10_000});

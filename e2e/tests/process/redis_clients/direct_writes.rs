@@ -62,7 +62,7 @@ fn run() -> Result<()> {
         "resources": {"limits": {"memory": "512Mi"}},
         "groups": [
             {"name": "names", "loaderName": "source", "maxBytes": "16Mi"},
-            {"name": "values", "loader": "None", "maxBytes": "16Mi"},
+            {"name": "values", "loader": "None", "copies": 1, "eviction": "Allowed", "maxBytes": "16Mi"},
         ],
         "loaders": [{"name": "source", "http": {"url": format!("http://{source}/{{key}}")}}],
     });

@@ -132,7 +132,7 @@ fn leave(client: &str, program: &mut Program, healthy: SocketAddr) -> Result<()>
 fn run() -> Result<()> {
     let configuration = json!({
         "resources": {"limits": {"memory": "512Mi"}},
-        "groups": [{"name": "app", "loader": "None", "copies": 2, "maxBytes": "16Mi"}],
+        "groups": [{"name": "app", "loader": "None", "copies": 2, "eviction": "Allowed", "maxBytes": "16Mi"}],
     });
     let mut nodes = Nodes::start_with("redis_failover", 3, &configuration)?;
     let healthy = nodes.nodes[0].redis();

@@ -40,8 +40,8 @@ pub(super) fn start(program: &Path, count: usize, folder: &Path) -> anyhow::Resu
         "resources": {"limits": {"memory": "1Gi"}},
         "groups": [
             // Without hot copies, every Get of another node's key is forwarded.
-            {"name": ONE_COPY, "loader": "None", "maxBytes": "32Mi", "hotCachePercent": 0},
-            {"name": TWO_COPIES, "loader": "None", "maxBytes": "32Mi", "copies": 2},
+            {"name": ONE_COPY, "loader": "None", "copies": 1, "eviction": "Allowed", "maxBytes": "32Mi", "hotCachePercent": 0},
+            {"name": TWO_COPIES, "loader": "None", "maxBytes": "32Mi", "copies": 2, "eviction": "Allowed"},
             {"name": READ_THROUGH, "loaderName": "unused", "maxBytes": "32Mi"},
             {"name": keys::GROUP, "loaderName": "unused", "maxBytes": "256Mi", "maxValueBytes": "8Mi",
              "hotCachePercent": 0},

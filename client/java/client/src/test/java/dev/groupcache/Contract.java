@@ -33,7 +33,7 @@ abstract class Contract {
     /** A node that lost its lease on a busy host would load a key again. */
     static final String GROUPS = """
             - {name: rows, loader: Caller, maxBytes: 64Mi, loadTimeoutMilliseconds: 60000, nearCache: Leased}
-            - {name: notes, loader: None, maxBytes: 16Mi}
+            - {name: notes, loader: None, copies: 1, eviction: Allowed, maxBytes: 16Mi}
             invalidation: {stalenessBoundSeconds: 10}
             """;
 
