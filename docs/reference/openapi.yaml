@@ -209,7 +209,7 @@ paths:
           description: A condition is not met, and nothing has changed
         default: { $ref: "#/components/responses/Problem" }
 
-  /v1/groups/{group}/keys:
+  /v1/groups/{group}/all-keys:
     parameters:
       - $ref: "#/components/parameters/Group"
       - $ref: "#/components/parameters/Timeout"
@@ -217,15 +217,10 @@ paths:
       operationId: flush
       summary: Invalidate all keys of a group
       responses:
-        "204":
-          description: No node serves an earlier value any more
-          headers:
-            groupcache-warning:
-              description: Present if the request names tags, which a flush ignores
-              schema: { type: string }
+        "204": { description: No node serves an earlier value any more }
         "400":
           $ref: "#/components/responses/Problem"
-          description: Unknown group or invalid header
+          description: Unknown group, invalid header, or a header with tags
         "403":
           $ref: "#/components/responses/Problem"
           description: The group or the token forbids a flush

@@ -13,7 +13,7 @@ from openapi_core.contrib.requests import RequestsOpenAPIRequest, RequestsOpenAP
 from openapi_spec_validator import validate
 from openapi_spec_validator.readers import read_from_filename
 
-KEY, KEYS = "/v1/groups/{group}/keys/{key}", "/v1/groups/{group}/keys"
+KEY, ALL_KEYS = "/v1/groups/{group}/keys/{key}", "/v1/groups/{group}/all-keys"
 TAG, TAGS = "/v1/groups/{group}/tags/{tag}", "/v1/groups/{group}/tags"
 PREFIX = "/v1/groups/{group}/prefixes/{prefix}"
 OPERATION = "groupcache-operation"
@@ -89,7 +89,7 @@ CALLS = [
 
 def check(api: OpenAPI, session: requests.Session, address: str, call: Call, tokens: list[str]) -> tuple[str, str, str]:
     """Makes the call; returns its path, method and status. Load tokens are collected in `tokens`."""
-    path = call.path or (KEYS if call.key is None else KEY)
+    path = call.path or (ALL_KEYS if call.key is None else KEY)
     headers = {"Content-Type": "application/octet-stream"} if call.body else {}
     if call.returns_token:
         headers[LOAD_TOKEN] = tokens[-1]

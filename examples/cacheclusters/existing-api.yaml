@@ -13,8 +13,6 @@ spec:
       ttlSeconds: 300
       negativeTtlSeconds: 10
       staleIfErrorSeconds: 3600
-      # Otherwise a DELETE with an empty key would drop the whole group.
-      flush: Forbidden
   loaders:
     - name: shop
       http:

@@ -13,4 +13,3 @@ spec:
       nearCache: Leased
       maxBytes: 64Mi
       ttlSeconds: 300
-      flush: Forbidden

@@ -17,7 +17,6 @@ spec:
       ttlSeconds: 600
       negativeTtlSeconds: 10
       earlyRefreshPercent: 10
-      flush: Forbidden
       loaderName: shop
     # Large values of up to 4 MiB that are rarely read twice. The hot cache is disabled.
     - name: pictures
@@ -25,7 +24,6 @@ spec:
       maxValueBytes: 4Mi
       hotCachePercent: 0
       ttlSeconds: 86400
-      flush: Forbidden
       loaderName: shop
     # Prefers stale data to errors: while the loader is slow or failing, expired values are served for up to an hour.
     - name: prices

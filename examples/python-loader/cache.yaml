@@ -13,7 +13,6 @@ spec:
       ttlSeconds: 300
       negativeTtlSeconds: 10
       staleIfErrorSeconds: 3600
-      flush: Forbidden
   loaders:
     - name: users
       http:

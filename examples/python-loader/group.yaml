@@ -12,7 +12,6 @@ spec:
       ttlSeconds: 300
       negativeTtlSeconds: 10
       loaderName: users
-      flush: Forbidden
   loaders:
     - name: users
       http:

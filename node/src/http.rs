@@ -1,6 +1,6 @@
 //! The HTTP API.
 //!
-//! `GET|HEAD|PUT|DELETE|POST /v1/groups/{group}/keys/{key}`, and `DELETE /v1/groups/{group}/keys` for all of a group.
+//! `GET|HEAD|PUT|DELETE|POST /v1/groups/{group}/keys/{key}`, and `DELETE /v1/groups/{group}/all-keys` for a Flush.
 //! `DELETE` of `tags/{tag}` and `prefixes/{prefix}` in place of `keys/{key}` removes the entries that match.
 
 use axum::body::Body;
@@ -11,10 +11,9 @@ use groupcache_ports::connection::Connection;
 use groupcache_ports::deadlines;
 use groupcache_ports::deadlines::{Timing, is_grpc};
 use groupcache_ports::outgoing::AttachedPermits;
-use groupcache_sources::loaders::tag_headers;
 use http::header::ALLOW;
 use http::request::Parts;
-use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
+use http::{HeaderValue, Method, Request, StatusCode};
 
 use crate::calls::load_tokens::{AnswerOrToken, LoadingGet, get_or_load};
 use crate::calls::reads::{ReadMode, Reader};
@@ -33,6 +32,7 @@ pub(crate) mod problem;
 pub mod request;
 mod selection;
 pub(crate) mod value;
+pub(crate) mod vary;
 mod write;
 
 /// Maximum length of a path quoted in an error message.
@@ -73,8 +73,7 @@ pub async fn serve(State(calls): State<Calls>, mut request: Request<Body>) -> Re
         }
         (&Method::DELETE, Ok(KeyRequest { group, target: Target::All, timing })) => {
             let flushed = Writer::new(caller_calls, &group).flush(timing.deadline()).await;
-            flushed
-                .map_or_else(|error| error_response(&error), |()| flush_response(&group, request.headers()))
+            flushed.map_or_else(|error| error_response(&error), |()| write::no_content())
         }
         (&Method::DELETE, Ok(KeyRequest { group, target: Target::Matching { tags, prefixes }, timing })) => {
             let removed =
@@ -123,6 +122,7 @@ async fn get(
     } else {
         reader.get(begun, key.clone(), timing, &connection.unsent).await?
     };
+    vary::check(calls.access(), &answer, vary::names_and_values(&head.headers))?;
     let mut response: Response = KeyResponse::new(&answer, calls.now(), &head.headers).build();
     response.headers_mut().extend(owner_headers::of(calls.groups(), &key, &answer));
     if response.status().is_success() {
@@ -150,17 +150,6 @@ pub(crate) async fn refuse(request: Request<Body>, error: &CallError) -> Respons
     value::drain(&head, &mut body, deadlines::deadline(None)).await;
     let response = error_response(error);
     if head.method == Method::HEAD { head_response(response) } else { response }
-}
-
-/// The response to a Flush. It warns a caller that seems to have meant a removal by tag.
-fn flush_response(group: &str, request: &HeaderMap) -> Response {
-    const WARNING: &str = "the whole group was flushed, because DELETE on keys ignores tags; to remove by tag, use DELETE /v1/groups/{group}/tags";
-    let mut response = write::no_content();
-    if !tag_headers::tags(request).is_empty() {
-        tracing::warn!(group, "{WARNING}");
-        response.headers_mut().insert("groupcache-warning", HeaderValue::from_static(WARNING));
-    }
-    response
 }
 
 fn method_not_allowed(detail: &str, allowed: &'static str) -> Response {

@@ -155,7 +155,7 @@ impl<'a> Call<'a> {
             return Call::Grpc(&path[1..]);
         }
         let route = match path.strip_prefix("/v1/groups/").and_then(|rest| rest.split_once('/')) {
-            Some((_, "keys")) => Some("/v1/groups/{group}/keys"),
+            Some((_, "all-keys")) => Some("/v1/groups/{group}/all-keys"),
             Some((_, rest)) if rest.starts_with("keys/") => Some(KEY_ROUTE),
             _ => None,
         };

@@ -314,7 +314,7 @@ impl LimitedNode {
     /// Flushes the group, and waits until its memory is returned. Returns the summary of the scenario.
     fn flush(&mut self) -> Result<String> {
         self.wait_until_recovered()?;
-        let response = http::send("DELETE", self.node().addresses()[0], "/v1/groups/g/keys")?;
+        let response = http::send("DELETE", self.node().addresses()[0], "/v1/groups/g/all-keys")?;
         ensure!(response.status == 204, "{response:?}");
         let mut redis = Connection::open(self.node().redis(), TIMEOUT)?;
         let flushed = wait::until("memory to be returned", TIMEOUT, || {

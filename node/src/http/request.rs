@@ -79,6 +79,8 @@ pub(crate) struct KeyPath<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Collection {
     Keys,
+    /// Not `keys` without a key, because joining or cleaning a path drops the slash before an empty key.
+    AllKeys,
     Tags,
     Prefixes,
 }
@@ -90,7 +92,20 @@ pub(crate) enum Collection {
 pub fn parse<B>(request: &Request<B>) -> Result<KeyRequest, CallError> {
     let KeyPath { group, collection, key } = parse_path(request.uri())?;
     let target = match (collection, key.map(|key| Bytes::from(key.into_owned()))) {
-        (Collection::Keys, key) => key.map_or(Target::All, Target::Key),
+        (Collection::Keys, Some(key)) => Target::Key(key),
+        (Collection::Keys, None) => {
+            return Err(invalid(
+                "the path has no key: use /v1/groups/{group}/keys/{key}; to flush the group, use DELETE /v1/groups/{group}/all-keys",
+            ));
+        }
+        (Collection::AllKeys, _) => {
+            if !tag_headers::tags(request.headers()).is_empty() {
+                return Err(invalid(
+                    "a flush takes no tags: to remove by tag, use DELETE /v1/groups/{group}/tags",
+                ));
+            }
+            Target::All
+        }
         (Collection::Prefixes, prefix) => Target::Matching {
             tags: requested_tags(request, None)?,
             prefixes: vec![prefix.unwrap_or_default()],
@@ -145,10 +160,11 @@ fn requested_tags<B>(request: &Request<B>, in_path: Option<&[u8]>) -> Result<Vec
 fn other_collection(rest: &str) -> Result<(Collection, Option<&str>), CallError> {
     match rest.split_once('/').map_or((rest, None), |(collection, name)| (collection, Some(name))) {
         ("keys", key) => Ok((Collection::Keys, key)),
+        ("all-keys", None) => Ok((Collection::AllKeys, None)),
         ("tags", tag) => Ok((Collection::Tags, tag)),
         ("prefixes", prefix) => Ok((Collection::Prefixes, prefix)),
         _ => Err(invalid(
-            "invalid path: use /v1/groups/{group}/keys/{key}, or /v1/groups/{group}/keys for all keys; to remove several, use tags/{tag} or prefixes/{prefix} in place of keys",
+            "invalid path: use /v1/groups/{group}/keys/{key}; to remove several keys, use tags/{tag}, prefixes/{prefix} or all-keys in place of keys/{key}",
         )),
     }
 }

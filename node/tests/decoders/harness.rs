@@ -206,7 +206,7 @@ fn http_path(bytes: &[u8]) -> bool {
     let group = percent_encode(group.as_bytes(), NON_ALPHANUMERIC);
     let rewritten = match &key {
         Some(key) => format!("/v1/groups/{group}/keys/{}", percent_encode(key, NON_ALPHANUMERIC)),
-        None => format!("/v1/groups/{group}/keys"),
+        None => format!("/v1/groups/{group}/all-keys"),
     };
     if rewritten.len() < usize::from(u16::MAX) - 1 {
         let (_, again) =

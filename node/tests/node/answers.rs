@@ -64,8 +64,8 @@ async fn a_node_without_a_membership_rejects_every_request_as_not_ready() {
         assert_eq!(status.code(), Code::Unavailable, "{status:?}");
         assert_eq!(status.get_details_error_info().unwrap().reason, "NOT_READY");
     }
-    for (method, path) in [("GET", "/k"), ("DELETE", "/k"), ("DELETE", ""), ("PUT", "/k")]
-        .map(|(m, p)| (m, format!("/v1/groups/users/keys{p}")))
+    for (method, path) in [("GET", "keys/k"), ("DELETE", "keys/k"), ("DELETE", "all-keys"), ("PUT", "keys/k")]
+        .map(|(m, p)| (m, format!("/v1/groups/users/{p}")))
     {
         let answer = http(node.data, method, &path, "content-length: 0\r\n").await;
         assert!(answer.starts_with("HTTP/1.1 503 ") && answer.contains("/not-ready"), "{method}: {answer}");

@@ -91,7 +91,7 @@ async fn flush_and_remove_many_reach_every_node() {
         match round {
             0 => drop(client(node).await.flush(flush()).await.unwrap()),
             1 => {
-                let answer = http(node.data, "DELETE", "/v1/groups/users/keys", "").await;
+                let answer = http(node.data, "DELETE", "/v1/groups/users/all-keys", "").await;
                 assert!(answer.starts_with("HTTP/1.1 204 "), "{answer}");
             }
             _ => {
@@ -143,7 +143,7 @@ async fn without_enough_voters_every_write_fails_and_names_the_unreachable_nodes
     let address = cluster.nodes[0].data;
     for answer in [
         http(address, "DELETE", "/v1/groups/users/keys/k", "").await,
-        http(address, "DELETE", "/v1/groups/users/keys", "").await,
+        http(address, "DELETE", "/v1/groups/users/all-keys", "").await,
         http_put(address, "/v1/groups/users/keys/k", "", b"v").await,
     ] {
         assert!(answer.starts_with("HTTP/1.1 503 ") && answer.contains("/partial"), "{answer}");

@@ -24,11 +24,12 @@ async fn each_invalid_request_gets_its_problem_type() {
         ("GET", "/v1/groups/users/keys/none", 404, "no-such-key"),
         ("GET", "/v1/groups/users/keys/fail", 502, "loader-failed"),
         ("DELETE", "/v1/groups/nope/keys/k", 400, "unknown-group"),
-        ("DELETE", "/v1/groups/nope/keys", 400, "unknown-group"),
+        ("DELETE", "/v1/groups/nope/all-keys", 400, "unknown-group"),
         ("PUT", "/v1/groups/nope/keys/k", 400, "unknown-group"),
         ("PUT", "/v1/groups/users/keys/", 400, "bad-key"),
-        ("GET", "/v1/groups/users/keys", 405, "method"),
-        ("PUT", "/v1/groups/users/keys", 405, "method"),
+        ("GET", "/v1/groups/users/keys", 400, "bad-request"),
+        ("GET", "/v1/groups/users/all-keys", 405, "method"),
+        ("PUT", "/v1/groups/users/all-keys", 405, "method"),
         ("PATCH", "/v1/groups/users/keys/k", 405, "method"),
         ("GET", "/elsewhere", 404, "path"),
     ] {
@@ -42,9 +43,9 @@ async fn each_invalid_request_gets_its_problem_type() {
     }
     let answer = http(address, "PATCH", "/v1/groups/users/keys/k", "content-length: 0\r\n").await;
     assert!(answer.contains("allow: GET, HEAD, PUT, DELETE, POST\r\n"), "{answer}");
-    let answer = http(address, "HEAD", "/v1/groups/users/keys", "").await;
+    let answer = http(address, "HEAD", "/v1/groups/users/all-keys", "").await;
     assert!(answer.contains("allow: DELETE\r\n"), "{answer}");
-    let answer = http(address, "GET", "/v1/groups/users/keys", "").await;
+    let answer = http(address, "GET", "/v1/groups/users/all-keys", "").await;
     assert!(answer.contains("DELETE removes all that match"), "{answer}");
     for invalid in ["soon", "-1", "+5", "1.5", "", "99999999999999999999999"] {
         let header = format!("groupcache-timeout-ms: {invalid}\r\n");

@@ -188,7 +188,7 @@ fn requests_of(route: &str, group: &str) -> Vec<(&'static str, String)> {
     let all = ["GET", "HEAD", "PUT", "DELETE", "POST"];
     let paths = match route {
         "/v1/groups/{*rest}" => {
-            ["keys/k", "keys", "tags/t", "prefixes/k"].map(|rest| format!("/v1/groups/{group}/{rest}"))
+            ["keys/k", "all-keys", "tags/t", "prefixes/k"].map(|rest| format!("/v1/groups/{group}/{rest}"))
         }
         "/_groupcache/{*rest}" => {
             return all.map(|method| (method, format!("/_groupcache/{group}/_remove-keys/"))).into();
@@ -385,7 +385,7 @@ async fn check_invalidations(fixture: &mut Fixture) {
         }
     }
     writer.call("SET stored:k 1\r\nDEL loaded:k", "+OK\r\n:1\r\n").await;
-    for path in ["loaded/tags/t", "loaded/prefixes/k", "loaded/keys", "stored/keys"] {
+    for path in ["loaded/tags/t", "loaded/prefixes/k", "loaded/all-keys", "stored/all-keys"] {
         let answer =
             http(fixture.cluster.nodes[0].data, "DELETE", &format!("/v1/groups/{path}"), &header(OWNER))
                 .await;

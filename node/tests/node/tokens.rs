@@ -153,7 +153,7 @@ async fn every_api_except_health_and_reflection_requires_a_token() {
             ("GET", "/v1/groups/users/keys/k"),
             ("HEAD", "/v1/groups/users/keys/k"),
             ("DELETE", "/v1/groups/users/keys/k"),
-            ("DELETE", "/v1/groups/users/keys"),
+            ("DELETE", "/v1/groups/users/all-keys"),
             ("POST", "/v1/groups/users/keys/k"),
             ("GET", "/v1/groups/no-such-group/keys/k"),
             ("GET", "/elsewhere"),
@@ -212,7 +212,7 @@ async fn a_token_allows_only_the_calls_of_its_rule_and_new_rules_apply_immediate
     for (method, path, token, status) in [
         ("GET", "/v1/groups/users/keys/k", READER, 200),
         ("DELETE", "/v1/groups/users/keys/k", READER, 403),
-        ("DELETE", "/v1/groups/users/keys", READER, 403),
+        ("DELETE", "/v1/groups/users/all-keys", READER, 403),
         ("DELETE", "/v1/groups/users/keys/k", WRITER, 204),
         ("GET", "/v1/groups/orders/keys/k", WRITER, 403),
         // Only a token for all groups reveals whether a group exists.
