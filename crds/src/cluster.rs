@@ -130,8 +130,11 @@ pub const MAX_NAME_LENGTH: usize = 40;
     validation = Rule::new("!has(self.redis) || !has(self.redis.group) || self.groups.exists(g, g.name == self.redis.group)")
         .message("redis.group must name an entry of groups")
         .field_path(".redis"),
-    validation = Rule::new("!has(self.redis) || !has(self.redis.databases) || self.redis.databases.all(d, has(self.redis.group) && self.groups.exists(g, g.name == d.group))")
-        .message("redis.databases[].group must name an entry of groups, and redis.group must be set: it is database 0")
+    validation = Rule::new("!has(self.redis) || !has(self.redis.databases) || self.redis.databases.all(d, self.groups.exists(g, g.name == d.group))")
+        .message("redis.databases[].group must name an entry of groups")
+        .field_path(".redis"),
+    validation = Rule::new("!has(self.redis) || !has(self.redis.databases) || size(self.redis.databases) == 0 || has(self.redis.group) != self.redis.databases.exists(d, d.number == 0)")
+        .message("either redis.databases must list database 0, or redis.group must be set, but not both")
         .field_path(".redis"),
     validation = Rule::new("!has(self.changeFeeds) || self.changeFeeds.all(f, has(self.databases) && self.databases.exists(d, d.name == f.database))")
         .message("changeFeeds[].database must name an entry of databases")

@@ -58,6 +58,8 @@ pub struct ValidConfiguration {
     pub fleet: Option<SharedRing>,
     /// The default groups for Redis clients that name none.
     pub redis: RedisPort,
+    /// The names of groups with which a Redis key must not begin.
+    pub ambiguous_redis_prefixes: Vec<String>,
 }
 
 /// The access rules of a configuration.
@@ -86,6 +88,8 @@ pub struct LoaderSettings {
     pub credentials: Credentials,
     /// Additional headers of an HTTP loader that hold tags.
     pub tag_headers: Option<Vec<String>>,
+    /// Which responses of an HTTP loader callers share, if the spec says so.
+    pub sharing: Option<loader::Sharing>,
     /// Timeout of one load.
     pub timeout: Duration,
     /// Maximum number of loads in flight for one group at this node.
@@ -198,6 +202,7 @@ pub fn check(wire: &cluster::Configuration, group_bytes: u64) -> Result<ValidCon
     let protected = settings.groups.iter().filter(|group| group.flush == Some(Flush::Forbidden));
     let pooled = settings.groups.iter().filter(|group| group.is_pooled());
     let always_broadcast = settings.invalidation.direct_writes == Some(DirectWrites::Disabled);
+    let redis = settings.redis.clone().unwrap_or_default();
     Ok(ValidConfiguration {
         pool: PoolSettings {
             cache_memory: group_bytes,
@@ -221,7 +226,8 @@ pub fn check(wire: &cluster::Configuration, group_bytes: u64) -> Result<ValidCon
         change_feeds: settings.change_feeds.iter().filter_map(with_database).collect(),
         go_peers: settings.go_peers,
         fleet,
-        redis: settings.redis.unwrap_or_default(),
+        ambiguous_redis_prefixes: redis.ambiguous_prefixes(&settings.groups),
+        redis,
     })
 }
 
@@ -246,6 +252,7 @@ impl LoaderSettings {
             tls: None,
             credentials: Credentials::default(),
             tag_headers: None,
+            sharing: None,
             timeout: milliseconds(
                 group.load_timeout_milliseconds.unwrap_or(DEFAULT_LOAD_TIMEOUT_MILLISECONDS),
             ),
@@ -284,6 +291,7 @@ impl LoaderSettings {
             tls,
             credentials: loader.credentials.clone().unwrap_or_default(),
             tag_headers: loader.http.as_ref().and_then(|http| http.tag_headers.clone()),
+            sharing: loader.http.as_ref().and_then(|http| http.sharing),
             timeout: milliseconds(loader.timeout_milliseconds),
             max_in_flight: concurrency.max_in_flight_per_node.unsigned_abs() as usize,
             max_queued: concurrency.max_queued.unsigned_abs() as usize,

@@ -9,20 +9,22 @@ use crate::group::Group;
 use crate::validation::{ValidationErrors, quoted};
 
 /// Redis has the databases 0 to 15, unless it is configured otherwise.
-const MAX_DATABASES: usize = 15;
+const MAX_DATABASES: usize = 16;
 const MAX_NUMBER: i32 = 255;
 
 /// Settings of the Redis-compatible port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RedisPort {
     /// Default group, for keys without a group prefix. If unset and there is only one group, that group is used; with
-    /// several, every key must be prefixed with its group, as in `users:ada`. Changes are applied without a restart.
+    /// several, every key must be prefixed with its group, as in `users:ada`. A default key-value group refuses its own
+    /// name as a prefix. Changes are applied without a restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub group: Option<String>,
 
-    /// Additional Redis databases that clients can select, with `SELECT 1` or a URL such as `redis://cache:6379/1`.
-    /// Requires `group`, which is database 0. Changes are applied without a restart.
+    /// Redis databases, whose keys have no group prefix. Clients start in database 0, and select another with
+    /// `SELECT 1` or a URL such as `redis://cache:6379/1`. Either list database 0 or set `group`. Changes are applied
+    /// without a restart.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = MAX_DATABASES))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["number"]))]
@@ -33,7 +35,7 @@ pub struct RedisPort {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RedisDatabase {
     /// Database number that clients select.
-    #[schemars(range(min = 1, max = MAX_NUMBER))]
+    #[schemars(range(min = 0, max = MAX_NUMBER))]
     pub number: i32,
 
     /// Group that holds all keys of this database, even those prefixed with the name of another group.
@@ -45,20 +47,41 @@ impl RedisPort {
     /// The group that this database number maps to, if any.
     #[must_use]
     pub fn group_of(&self, number: i32) -> Option<&str> {
-        if number == 0 {
+        if number == 0 && self.group.is_some() {
             return self.group.as_deref();
         }
         self.databases.iter().find(|database| database.number == number).map(|database| &*database.group)
     }
 
-    pub(crate) fn check(&self, groups: &[Group], errors: &mut ValidationErrors) {
-        match &self.group {
-            Some(name) => require_group("redis", name, groups, errors),
-            // Otherwise database 0 would be all groups, and its FLUSHDB would empty the other databases.
-            None => errors.require(self.databases.is_empty(), || {
-                "redis.group must be set together with redis.databases: it is database 0".to_owned()
-            }),
+    /// True if a key of database 0 may begin with the name of its group.
+    #[must_use]
+    pub fn has_prefixes(&self) -> bool {
+        self.databases.iter().all(|database| database.number != 0)
+    }
+
+    /// The names and aliases of the key-value groups whose keys need no prefix in one of the databases. With such a
+    /// prefix, two Redis keys would be one entry.
+    #[must_use]
+    pub fn ambiguous_prefixes(&self, groups: &[Group]) -> Vec<String> {
+        let mut prefixes = Vec::new();
+        for group in groups.iter().filter(|group| group.is_key_value()) {
+            let is_default = groups.len() == 1 || self.group.as_ref() == Some(&group.name);
+            if is_default || self.databases.iter().any(|database| database.group == group.name) {
+                prefixes.push(group.name.clone());
+                prefixes.extend_from_slice(&group.aliases);
+            }
         }
+        prefixes
+    }
+
+    pub(crate) fn check(&self, groups: &[Group], errors: &mut ValidationErrors) {
+        if let Some(name) = &self.group {
+            require_group("redis", name, groups, errors);
+        }
+        // With neither, database 0 would be all groups, and its FLUSHDB would empty the other databases.
+        errors.require(self.databases.is_empty() || self.group.is_some() == self.has_prefixes(), || {
+            "either redis.databases must list database 0, or redis.group must be set, but not both".to_owned()
+        });
         let count = self.databases.len();
         let mut numbers = HashSet::new();
         errors.require(count <= MAX_DATABASES, || {
@@ -66,7 +89,7 @@ impl RedisPort {
         });
         for RedisDatabase { number, group } in &self.databases {
             let path = format!("redis.databases[{number}]");
-            errors.require_range(&path, "number", *number, (1, MAX_NUMBER));
+            errors.require_range(&path, "number", *number, (0, MAX_NUMBER));
             errors.require(numbers.insert(number), || format!("redis.databases: {number} is listed twice"));
             require_group(&path, group, groups, errors);
         }

@@ -371,13 +371,18 @@ fn the_group_of_redis_clients_must_exist() {
     );
     let database = "{ number: 1, group: users }";
     assert_errors(&format!("{groups}\nredis: {{ group: users, databases: [{database}] }}"), &[]);
+    let first = "{ number: 0, group: users }";
+    let either = "either redis.databases must list database 0, or redis.group must be set, but not both";
+    assert_errors(&format!("{groups}\nredis: {{ databases: [{first}, {database}] }}"), &[]);
+    assert_errors(&format!("{groups}\nredis: {{ group: users, databases: [{first}] }}"), &[either]);
+    let invalid = "{ number: 256, group: carts }";
     assert_errors(
-        &format!("{groups}\nredis: {{ databases: [{database}, {database}, {{ number: 0, group: carts }}] }}"),
+        &format!("{groups}\nredis: {{ databases: [{database}, {database}, {invalid}] }}"),
         &[
-            "redis.group must be set together with redis.databases: it is database 0",
+            either,
             "redis.databases: 1 is listed twice",
-            "redis.databases[0].number is 0; it must be 1 to 255",
-            "redis.databases[0].group is carts, which is not in groups",
+            "redis.databases[256].number is 256; it must be 0 to 255",
+            "redis.databases[256].group is carts, which is not in groups",
         ],
     );
 }

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use clap::ValueEnum;
 use groupcache_control::configuration::settings;
+use groupcache_settings::Settings;
 use serde_json::{Value, json};
 
 use crate::dev::cluster_spec::ClusterSpec;
@@ -156,7 +157,7 @@ impl Output {
 
     /// Example commands that can be copied and pasted. They have no comments, which zsh would take for arguments.
     fn help(&self, spec: &ClusterSpec, nodes: &[NodeStatus]) -> String {
-        let groups = settings(&spec.configuration).unwrap_or_default().groups;
+        let Settings { groups, redis, .. } = settings(&spec.configuration).unwrap_or_default();
         let (Some(first), Some(group)) = (nodes.first(), groups.first()) else {
             return "There are no groups or no nodes yet.".to_owned();
         };
@@ -171,7 +172,9 @@ impl Output {
             let [set, get] =
                 [first, last].map(local).map(|at| format!("redis-cli{tls} -h {} -p {}", at.ip(), at.port()));
             text += "Try the Redis port:\n";
-            text += &format!("  {set} SET {0}:{key} hello\n  {get} GET {0}:{key}\n", group.name);
+            let has_default = groups.len() == 1 || redis.is_some_and(|redis| redis.group_of(0).is_some());
+            let name = if has_default { key.to_owned() } else { format!("{}:{key}", group.name) };
+            text += &format!("  {set} SET {name} hello\n  {get} GET {name}\n");
         }
         if group.needs_named_loader() {
             text += "Read a key, then read it from another node without another load:\n";

@@ -9,7 +9,7 @@ use ahash::AHasher;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Either, try_join_all};
-use groupcache_group::group::{GetError, Served, Update};
+use groupcache_group::group::{Served, Update};
 use groupcache_group::metadata::Metadata;
 use groupcache_group::operation::{Action, Operation};
 use groupcache_group::primary::{Applied, Decided, Program, Returning, Summary};
@@ -28,6 +28,7 @@ use crate::calls::reads::{Admitted, ManyEnd, ManyResults, Read, Reader};
 use crate::calls::writes::{self, Writer};
 use crate::calls::{CallError, CallerCalls, MAX_MANY_BYTES};
 use crate::redis::RedisServer;
+use crate::redis::database::{Prefix, split_prefix};
 use crate::redis::draft::Draft;
 use crate::redis::key_list::KeyList;
 use crate::redis::keys::{EVERYTHING, Keys};
@@ -576,10 +577,12 @@ impl Call {
                         let expected = if index == 0 { keys.len() } else { 0 };
                         groups.push((group, Vec::with_capacity(expected), Vec::with_capacity(expected)));
                     }
-                    (index, name.len() - key.len())
+                    let split = (index, name.len() - key.len());
+                    // The same prefix may be ambiguous before another key.
+                    last = (!self.connection.server.database.needs_prefix(key)).then_some((prefix, split));
+                    split
                 }
             };
-            last = Some((prefix, (index, skipped)));
             groups[index].1.push(at);
             groups[index].2.push(&name[skipped..]);
         }
@@ -595,19 +598,21 @@ impl Call {
 
     /// Like [`Self::split_key`], but borrows the key.
     pub(super) fn split_name<'k>(&self, name: &'k [u8]) -> Result<(Cow<'k, str>, &'k [u8]), CallError> {
-        let RedisServer { calls, database, .. } = &self.connection.server;
-        let named = split_prefix(name).filter(|_| database.has_prefixes());
-        if let Some((group, rest)) = named.filter(|(group, _)| calls.groups().contains(group)) {
-            return Ok((group.into(), rest));
+        let database = &self.connection.server.database;
+        let named = split_prefix(name);
+        if let Some((group, rest)) = named {
+            match database.meaning_of(group, rest) {
+                Prefix::PartOfKey => {}
+                Prefix::Ambiguous if self.may_use(group) => return Err(ambiguous(group, rest)),
+                // The call rejects a caller without permissions.
+                Prefix::Group | Prefix::Ambiguous => return Ok((group.into(), rest)),
+            }
         }
         if let Some(group) = database.only_group() {
             return Ok((group.into(), name));
         }
+        database.existing_groups()?;
         match named {
-            _ if !database.has_prefixes() && calls.groups().view().is_some() => Err(CallError::Invalid(
-                "redis.databases does not name the selected database any more".to_owned(),
-            )),
-            _ if database.groups().is_empty() => Err(GetError::NotReady.into()),
             // The call then rejects the unknown group, unless the caller may not know which groups there are.
             Some((group, rest)) => Ok((group.into(), rest)),
             None => {
@@ -615,6 +620,21 @@ impl Call {
             }
         }
     }
+
+    /// True if the caller has any permission for a group, given by its name or an alias.
+    fn may_use(&self, group: &str) -> bool {
+        let calls = &self.connection.server.calls;
+        calls.canonical_name(group).is_none_or(|name| calls.access().permits_any(self.caller.as_ref(), &name))
+    }
+}
+
+#[cold]
+fn ambiguous(group: &str, key: &[u8]) -> CallError {
+    let key = excerpt(key);
+    CallError::Invalid(format!(
+        "the key \"{group}:{key}\" would share its value with \"{key}\" of the group {group}: leave out the \
+         prefix in that group's database, or list database 0 in redis.databases to keep the two apart"
+    ))
 }
 
 /// True if an action with this result has written its key.
@@ -625,10 +645,4 @@ fn has_written(action: &Action, applied: &Applied) -> bool {
         Action::Expire(ttl) => applied.former.is_some() || *ttl == Some(Duration::ZERO),
         Action::Store(..) | Action::Add { .. } | Action::Remove => true,
     }
-}
-
-/// The text before the first colon, if it may be the name of a group, and the rest after it.
-pub(super) fn split_prefix(key: &[u8]) -> Option<(&str, &[u8])> {
-    let colon = key.iter().position(|byte| *byte == b':')?;
-    Some((std::str::from_utf8(&key[..colon]).ok()?, &key[colon + 1..]))
 }

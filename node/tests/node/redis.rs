@@ -144,7 +144,6 @@ async fn errors_are_worded_as_in_redis_and_do_not_affect_other_clients() {
         ("SET a b EX x", "-ERR value is not an integer or out of range\r\n"),
         ("SET a b PX 0", "-ERR invalid expire time in 'set' command\r\n"),
         ("SET a b NX XX", "-ERR syntax error\r\n"),
-        ("SELECT 1", "-ERR DB index is out of range: redis.databases names no group for it\r\n"),
         ("HELLO 4", "-NOPROTO unsupported protocol version\r\n"),
         (
             "CLIENT TRACKING ON",

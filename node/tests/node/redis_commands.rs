@@ -92,7 +92,7 @@ const REPLIES: [(&str, &str); 66] = [
     ("EXPIREAT text 1", ":1"),
     ("EXISTS text", ":0"),
     ("EXPIRE none 5", ":0"),
-    ("MSET a 0 b 2 sessions:a 1", "+OK"),
+    ("MSET a 0 b 2 a 1", "+OK"),
     ("MSET a 1 b", "-ERR wrong number of arguments for 'mset' command"),
     ("MGET a b c", "*3\r\n$1\r\n1\r\n$1\r\n2\r\n$-1"),
     ("SET \"a b\" 'c d'", "+OK"),
@@ -123,8 +123,8 @@ async fn check_replies(cluster: Cluster) {
     }
     // The other node has the same values.
     let mut other = Client::connect(&cluster, 1).await;
-    other.call("MGET sessions:a sessions:lock", "*2\r\n$1\r\n1\r\n$1\r\nx\r\n").await;
-    other.call("SCAN 0 MATCH sessions:lo*", "*2\r\n$1\r\n0\r\n*1\r\n$13\r\nsessions:lock\r\n").await;
+    other.call("MGET a lock", "*2\r\n$1\r\n1\r\n$1\r\nx\r\n").await;
+    other.call("SCAN 0 MATCH lo*", "*2\r\n$1\r\n0\r\n*1\r\n$4\r\nlock\r\n").await;
     other.call("DEL a b n none", ":3\r\n").await;
     other.call("FLUSHDB", "+OK\r\n").await;
     client.call("DBSIZE", ":0\r\n").await;
@@ -236,7 +236,7 @@ async fn a_transaction_runs_in_order_or_not_at_all() {
     let mut client = Client::connect(&cluster, 0).await;
     client
         .call(
-            "SET a 1\r\nMULTI\r\nINCR a\r\nGET a\r\nINCR b\r\nPING\r\nSET a x\r\nINCR a\r\nEXEC\r\nGET a",
+            "SET a 1\r\nMULTI\r\nINCR a\r\nGET a\r\nEXISTS a\r\nPING\r\nSET a x\r\nINCR a\r\nEXEC\r\nGET a",
             "+OK\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n\
              *6\r\n:2\r\n$1\r\n2\r\n:1\r\n+PONG\r\n+OK\r\n-ERR value is not an integer or out of range\r\n$1\r\nx\r\n",
         )
@@ -289,7 +289,6 @@ async fn keys_without_a_prefix_belong_to_the_chosen_group() {
     for (command, reply) in [
         ("SET a:b 1", "+OK"),
         ("SET sessions:a 2", "+OK"),
-        ("GET pages:a:b", "$1\r\n1"),
         ("MGET a:b sessions:a", "*2\r\n$1\r\n1\r\n$1\r\n2"),
         ("MGET none sessions:a a:b", "*3\r\n$-1\r\n$1\r\n2\r\n$1\r\n1"),
         ("DBSIZE", ":1"),
@@ -302,6 +301,7 @@ async fn keys_without_a_prefix_belong_to_the_chosen_group() {
         // A listed name leads to its key.
         ("SET pages:sessions:a 3\r\nKEYS *", "+OK\r\n*1\r\n$16\r\npages:sessions:a"),
         ("KEYS sessions:*", "*0"),
+        ("GET pages:sessions:a", "$1\r\n3"),
     ] {
         client.call(command, &format!("{reply}\r\n")).await;
     }
@@ -316,20 +316,19 @@ async fn a_selected_database_has_only_the_keys_of_its_group() {
     let cluster = start_with(1, settings).await;
     let mut client = Client::connect(&cluster, 0).await;
     for (command, reply) in [
-        ("SELECT 1", "-ERR DB index is out of range: redis.databases names no group for it"),
         ("SELECT x", "-ERR value is not an integer or out of range"),
         ("SET a 0\r\nSELECT 3\r\nGET a\r\nSET a 3", "+OK\r\n+OK\r\n$-1\r\n+OK"),
         ("MGET a app:a pages:a", "*3\r\n$1\r\n3\r\n$-1\r\n$-1"),
         ("KEYS pages:*", "*0"),
         ("SET app:a 4\r\nDBSIZE", "+OK\r\n:2"),
-        ("RESET\r\nMGET a pages:a pages:app:a", "+RESET\r\n*3\r\n$1\r\n0\r\n$1\r\n3\r\n$1\r\n4"),
+        ("MGET a app:a\r\nRESET\r\nGET a", "*2\r\n$1\r\n3\r\n$1\r\n4\r\n+RESET\r\n$1\r\n0"),
         ("SELECT 3\r\nFLUSHDB\r\nDBSIZE\r\nSELECT 0\r\nDBSIZE", "+OK\r\n+OK\r\n:0\r\n+OK\r\n:1"),
     ] {
         client.call(command, &format!("{reply}\r\n")).await;
     }
     let mut tracking = Client::connect_tracking(&cluster, 0).await;
     tracking.call("SELECT 3\r\nGET b", "+OK\r\n_\r\n").await;
-    client.call("SET pages:b 1", "+OK\r\n").await;
+    client.call("SELECT 3\r\nSET b 1", "+OK\r\n+OK\r\n").await;
     tracking.expect(">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nb\r\n").await;
 }
 
@@ -397,11 +396,11 @@ async fn info_has_the_figures_that_monitoring_tools_read() {
 async fn with_noloop_a_client_learns_only_of_the_writes_of_others() {
     let cluster = start_key_value(2).await;
     let mut other = Client::connect(&cluster, 1).await;
-    let invalidation = |key: &str| format!(">2\r\n$10\r\ninvalidate\r\n*1\r\n$10\r\nsessions:{key}\r\n");
-    for (options, own, foreign) in [("", "a", "b"), ("BCAST PREFIX sessions:", "c", "d")] {
+    let invalidation = |key: &str| format!(">2\r\n$10\r\ninvalidate\r\n*1\r\n$3\r\n{key}\r\n");
+    for (options, own, foreign) in [("", "k:a", "k:b"), ("BCAST PREFIX k:", "k:c", "k:d")] {
         let mut client = Client::connect_listening(&cluster, 0).await;
         client.call(&format!("CLIENT TRACKING ON NOLOOP {options}"), "+OK\r\n").await;
-        client.call(&format!("MGET sessions:{own} sessions:{foreign}"), "*2\r\n_\r\n_\r\n").await;
+        client.call(&format!("MGET {own} {foreign}"), "*2\r\n_\r\n_\r\n").await;
         client.call(&format!("SET {own} 1\r\nINCR {own}\r\nDEL {own}"), "+OK\r\n:2\r\n:1\r\n").await;
         // A write without effect must not cancel the next invalidation.
         client.call(&format!("SET {foreign} 1 XX"), "_\r\n").await;

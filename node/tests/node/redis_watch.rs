@@ -22,8 +22,7 @@ async fn a_transaction_is_applied_only_if_its_key_was_not_changed() {
     let mut other = Client::connect(&cluster, 1).await;
     client.call("WATCH k", "+OK\r\n").await;
     other.call("SET another 1", "+OK\r\n").await;
-    execute(&mut client, &["INCR k", "EXPIRE k 5000", "APPEND sessions:k x", "INCR k", "GET k", "TTL k"])
-        .await;
+    execute(&mut client, &["INCR k", "EXPIRE k 5000", "APPEND k x", "INCR k", "GET k", "TTL k"]).await;
     client
         .expect(
             "*6\r\n:1\r\n:1\r\n:2\r\n-ERR value is not an integer or out of range\r\n$2\r\n1x\r\n:5000\r\n",
@@ -115,7 +114,7 @@ async fn a_transaction_on_one_key_is_atomic_without_watch() {
     let add_and_take = async |node| {
         let mut client = Client::connect(&cluster, node).await;
         for _ in 0..20 {
-            execute(&mut client, &["INCR k", "PEXPIRE sessions:k 9000", "PING", "PTTL k", "DEL k"]).await;
+            execute(&mut client, &["INCR k", "PEXPIRE k 9000", "PING", "PTTL k", "DEL k"]).await;
             client.expect("*5\r\n:1\r\n:1\r\n+PONG\r\n:9000\r\n:1\r\n").await;
         }
     };

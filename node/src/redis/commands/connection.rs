@@ -1,7 +1,6 @@
 //! Commands about the connection itself, such as HELLO and AUTH. None of them uses the cache.
 
 use bytes::Bytes;
-use groupcache_group::group::GetError;
 
 use crate::redis::RedisServer;
 use crate::redis::client::Client;
@@ -17,7 +16,7 @@ pub(super) const COMMANDS: &[Command] = &[
         words.get(1).map_or(Reply::Simple("PONG"), |message| Reply::Bulk(detach(message)))
     }),
     Command::plain("echo", 2..=2, |words| Reply::Bulk(detach(&words[1]))),
-    Command::connection("select", 2..=2, |client, server, words| {
+    Command::without_token("select", 2..=2, |client, server, words| {
         select(client, server, &words[1]).unwrap_or_else(|refused| refused)
     }),
     Command::connection("client", 2..=MANY, client),
@@ -36,15 +35,14 @@ pub(super) const COMMANDS: &[Command] = &[
     }),
 ];
 
+/// SELECT. Some clients ignore its error, so even a refused one leaves the former database: their commands then fail
+/// instead of changing its keys. That includes the refusal by a node that does not know its tokens yet.
 fn select(client: &mut Client, server: &RedisServer, number: &Bytes) -> Result<Reply, Reply> {
-    let number = i32::try_from(parse_integer(number)?).unwrap_or(-1);
-    if number != 0 && server.database.select(number).groups().is_empty() {
-        return Err(match server.calls.groups().view() {
-            None => Reply::failure(&GetError::NotReady.into()),
-            Some(_) => Reply::error("ERR DB index is out of range: redis.databases names no group for it"),
-        });
+    client.database = i32::try_from(parse_integer(number)?).unwrap_or(-1);
+    client.check_token(server).map_err(|denied| Reply::failure(&denied.into()))?;
+    if client.database != 0 {
+        server.database.select(client.database).existing_groups().map_err(|error| Reply::failure(&error))?;
     }
-    client.database = number;
     Ok(Reply::OK)
 }
 

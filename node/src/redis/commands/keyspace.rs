@@ -8,7 +8,7 @@ use groupcache_group::group::{GetError, Group};
 
 use crate::calls::CallError;
 use crate::calls::writes::Writer;
-use crate::redis::call::{Call, CallResult, CommandResult, later, split_prefix};
+use crate::redis::call::{Call, CallResult, CommandResult, later};
 use crate::redis::commands::expiry::parse_integer;
 use crate::redis::commands::{Command, MANY};
 use crate::redis::key_list::{KeyList, ListTooLong};
@@ -20,9 +20,7 @@ pub(super) const COMMANDS: &[Command] = &[
     Command::read("dbsize", 1..=1, Keys::Everything, |call| later(count(call.clone()))),
     Command::read("keys", 2..=2, Keys::Everything, |call| later(keys(call.clone()))),
     Command::read("scan", 2..=MANY, Keys::Everything, |call| later(scan(call.clone()))),
-    Command::write("flushdb", 1..=2, Keys::Everything, |call| {
-        later(flush(call.clone(), call.connection.server.database.groups()))
-    }),
+    Command::write("flushdb", 1..=2, Keys::Everything, |call| later(flush_database(call.clone()))),
     Command::write("flushall", 1..=2, Keys::Everything, |call| {
         later(flush(call.clone(), call.connection.server.calls.groups().all()))
     }),
@@ -41,7 +39,7 @@ const MIN_SCANNED: usize = 1000;
 const MAX_COUNTED: u64 = 10_000;
 
 async fn count(call: Call) -> CallResult {
-    let all = call.connection.server.database.groups().into_iter();
+    let all = call.connection.server.database.existing_groups()?.into_iter();
     let (groups, hidden): (Vec<_>, Vec<_>) =
         all.partition(|group| call.calls().may_read(&group.settings().name));
     if groups.is_empty()
@@ -63,6 +61,11 @@ async fn count_keys(group: &Arc<Group>) -> Result<u64, CallError> {
     }
     let keys = group.keys(0, MAX_KEYS, vec![Bytes::new()], |_| true).await.ok_or(GetError::NotReady)?;
     Ok(keys.len() as u64)
+}
+
+async fn flush_database(call: Call) -> CallResult {
+    let groups = call.connection.server.database.existing_groups()?;
+    flush(call, groups).await
 }
 
 /// Removes all keys of these groups.
@@ -148,26 +151,22 @@ async fn page(call: &Call, cursor: u64, limit: usize, pattern: Bytes) -> Result<
     Ok(Page { names, next: last.wrapping_add(1) })
 }
 
-/// The names of the database's keys that match. With a single group a key is listed alone, as clients write it. It is
-/// listed as `GROUP:KEY` if only that name matches, or if the key itself begins with the name of a group.
+/// The names of the database's keys that match. Each key has one name: with a single group, that is the key alone,
+/// unless it begins with the name of a group.
 async fn list(call: &Call, from: u64, limit: usize, pattern: Bytes) -> Result<Vec<(u64, Bytes)>, Reply> {
-    let groups = call.connection.server.database.groups();
+    let database = call.connection.server.database.clone();
+    let groups = database.existing_groups().map_err(|error| Reply::failure(&error))?;
     let groups: Arc<[Arc<str>]> = groups.iter().map(|group| Arc::clone(&group.settings().name)).collect();
     let prefix = pattern.slice(..literal_length(&pattern));
-    let has_prefixes = call.connection.server.database.has_prefixes();
-    let all = Arc::clone(call.connection.server.calls.groups());
     let name = move |group: &str, key: &[u8]| {
         if !groups.iter().any(|name| **name == *group) {
             return None;
         }
-        // Without its group prefix, such a key would be mistaken for a key of the group that it starts with.
-        let needs_group =
-            || has_prefixes && split_prefix(key).is_some_and(|(prefix, _)| all.contains(prefix));
-        if groups.len() == 1 && matches(&pattern, key) && !needs_group() {
-            return Some(Bytes::copy_from_slice(key));
+        if groups.len() == 1 && !database.needs_prefix(key) {
+            return matches(&pattern, key).then(|| Bytes::copy_from_slice(key));
         }
         let name = [group.as_bytes(), b":", key].concat();
-        if has_prefixes && matches(&pattern, &name) { Some(name.into()) } else { None }
+        if matches(&pattern, &name) { Some(name.into()) } else { None }
     };
     call.calls().keys(from, limit, &prefix, name).await.map_err(|error| Reply::failure(&error))
 }

@@ -211,8 +211,12 @@ async fn set_many(call: Call) -> CallResult {
     }
     // The last value of a key counts.
     let mut seen = HashSet::new();
-    let mut positions: Vec<_> = (1..call.words.len()).step_by(2).rev().collect();
-    positions.retain(|at| seen.insert(call.group_key(&call.words[*at]).ok()));
+    let mut positions = Vec::new();
+    for at in (1..call.words.len()).step_by(2).rev() {
+        if seen.insert(call.group_key(&call.words[at])?) {
+            positions.push(at);
+        }
+    }
     drop(seen);
     let stores = stream::iter(positions).map(|at| store_one_of_many(&call, at));
     stores.buffered(CONCURRENT_SETS).try_for_each(|_| ready(Ok(()))).await?;

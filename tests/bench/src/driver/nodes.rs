@@ -106,7 +106,8 @@ pub(super) fn run_key_value(copies: Option<usize>, members: &[SocketAddr]) -> an
         Some(copies) => json!({"name": keys::GROUP, "loader": "None", "copies": copies, "maxBytes": "64Mi"}),
         None => json!({"name": keys::GROUP, "mode": "Replicated", "maxBytes": "64Mi"}),
     };
-    let settings = json!({"groups": [group], "invalidation": {"stalenessBoundSeconds": 2}});
+    let redis = json!({"databases": [{"number": 0, "group": keys::GROUP}]});
+    let settings = json!({"groups": [group], "redis": redis, "invalidation": {"stalenessBoundSeconds": 2}});
     let configuration = to_wire(&serde_json::from_value(settings)?);
     let nodes = (0..members.len()).map(|at| start_with(at, members, configuration.clone(), None));
     let nodes = runtime.block_on(try_join_all(nodes))?;

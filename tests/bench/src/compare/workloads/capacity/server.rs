@@ -65,6 +65,7 @@ pub(super) enum GroupKind {
 
 pub(super) struct Server {
     pub(super) system: System,
+    kind: GroupKind,
     client: Client,
     values: Values,
     /// Only a node listens at all of them.
@@ -98,7 +99,14 @@ impl Server {
                 http_get(ports.admin, "/readyz")
             })?;
         }
-        Ok(Server { system, client: Client::connect(ports.redis, values.clone())?, values, ports, process })
+        Ok(Server {
+            system,
+            kind,
+            client: Client::connect(ports.redis, values.clone())?,
+            values,
+            ports,
+            process,
+        })
     }
 
     /// Opens another connection.
@@ -113,7 +121,10 @@ impl Server {
 
     /// What the keys of a group begin with.
     pub(super) fn prefix(&self, group: usize) -> String {
-        if self.system.is_node() { format!("g{group}:") } else { String::new() }
+        match self.kind {
+            GroupKind::ReadThrough { .. } if self.system.is_node() => format!("g{group}:"),
+            _ => String::new(),
+        }
     }
 
     pub(super) fn set(&mut self, keys: &[SizedKey]) -> anyhow::Result<()> {
@@ -192,7 +203,7 @@ fn node(
     match kind {
         GroupKind::KeyValue => {
             let max_bytes = (mib << 20) * NODE_PERCENT / 100;
-            settings["groups"] = json!([{"name": "g0", "loader": "None", "maxBytes": max_bytes}]);
+            settings["groups"] = json!([{"name": "g0", "loader": "None", "copies": 1, "eviction": "Allowed", "maxBytes": max_bytes}]);
         }
         GroupKind::ReadThrough { groups, loader } => {
             let group = |index| json!({"name": format!("g{index}"), "ttlSeconds": TTL_SECONDS});
