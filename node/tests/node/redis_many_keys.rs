@@ -84,9 +84,10 @@ async fn keys_lists_more_than_a_hundred_thousand_keys_once_each() {
 async fn the_reply_to_keys_is_one_item_of_a_transaction() {
     let cluster = start_key_value(1).await;
     let mut client = Client::connect(&cluster, 0).await;
+    client.call("SET ab 1", "+OK\r\n").await;
     let queued = "+QUEUED\r\n".repeat(4);
-    let replies = format!("+OK\r\n{queued}*4\r\n+OK\r\n*1\r\n$2\r\nab\r\n*0\r\n*1\r\n$2\r\nab\r\n+PONG\r\n");
-    client.call("MULTI\r\nSET ab 1\r\nKEYS a*\r\nKEYS b*\r\nKEYS ab\r\nEXEC\r\nPING", &replies).await;
+    let replies = format!("+OK\r\n{queued}*4\r\n:1\r\n*1\r\n$2\r\nab\r\n*0\r\n*1\r\n$2\r\nab\r\n+PONG\r\n");
+    client.call("MULTI\r\nEXISTS ab\r\nKEYS a*\r\nKEYS b*\r\nKEYS ab\r\nEXEC\r\nPING", &replies).await;
 }
 
 /// Catches: chunks of a reply that are out of order, or encoded for another version of the protocol.

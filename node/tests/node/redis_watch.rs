@@ -107,6 +107,52 @@ async fn a_transaction_that_cannot_be_atomic_is_rejected_and_changes_nothing() {
     client.expect("-EXECABORT Transaction discarded: WATCH failed: the group users has a loader").await;
 }
 
+/// Catches: a transfer between two keys, half of which other clients can see.
+#[tokio::test]
+async fn a_transaction_that_is_neither_atomic_nor_a_pipeline_is_rejected() {
+    let cluster = start_key_value(1).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    let refusal = "-EXECABORT Transaction discarded: it cannot be atomic here";
+    for commands in [
+        &["DECRBY a 5", "INCRBY b 5"][..],
+        &["SET a 1", "INCR b"],
+        &["SET a 1 EX 9 nx", "SET b 1"],
+        &["SET a 1", "EXPIRE b 9 NX"],
+        &["GET b", "SET a 1"],
+        &["SET a 1", "EVAL 'return 1' 1 b"],
+        &["INCR a", "FLUSHDB"],
+    ] {
+        execute(&mut client, commands).await;
+        let reply = client.read_line().await;
+        assert!(reply.starts_with(refusal), "{commands:?}: {reply}");
+        client.call("EXISTS a b", ":0\r\n").await;
+    }
+
+    let source = Source::start().await;
+    let cluster = Cluster::start(1, users(source.address)).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    execute(&mut client, &["GET a", "DEL a"]).await;
+    client.expect(refusal).await;
+}
+
+/// As Django, Laravel, Keyv, django-redis and rueidis send them.
+#[tokio::test]
+async fn transactions_that_frameworks_use_as_pipelines_run() {
+    let cluster = start_key_value(1).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    for (commands, replies) in [
+        (&["MSET a 1 b 2", "EXPIRE a 900", "PEXPIRE b 900000"][..], "*3\r\n+OK\r\n:1\r\n:1"),
+        (&["SETEX a 900 1", "SET b nx PX 900000"], "*2\r\n+OK\r\n+OK"),
+        (&["EXISTS a", "EXISTS c"], "*2\r\n:1\r\n:0"),
+        (&["PTTL c", "PTTL d", "MGET c d"], "*3\r\n:-2\r\n:-2\r\n*2\r\n$-1\r\n$-1"),
+        (&["SELECT 0", "INCR a", "PING"], "*3\r\n+OK\r\n:2\r\n+PONG"),
+        (&["DEL a", "UNLINK b"], "*2\r\n:1\r\n:1"),
+    ] {
+        execute(&mut client, commands).await;
+        client.expect(&format!("{replies}\r\n")).await;
+    }
+}
+
 /// Catches: a write of another client between two commands, which loses or repeats a token.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_on_one_key_is_atomic_without_watch() {
@@ -133,11 +179,13 @@ async fn writes_of_a_pipeline_or_a_transaction_become_visible_in_their_order() {
     let mut writer = Client::connect(&cluster, 0).await;
     let mut reader = Client::connect(&cluster, 0).await;
     for round in 0..20 {
-        // The update takes more calls between nodes than the SET.
-        let writes = format!("SETNX value{round} 1\r\nSET ready{round} 1");
+        // The first write takes more calls between nodes than the SET.
         let (commands, replies) = match round % 2 {
-            0 => (writes, ""),
-            _ => (format!("MULTI\r\n{writes}\r\nEXEC"), "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n"),
+            0 => (format!("SETNX value{round} 1\r\nSET ready{round} 1"), ":1\r\n"),
+            _ => (
+                format!("MULTI\r\nSET value{round} 1 KEEPTTL\r\nSET ready{round} 1\r\nEXEC"),
+                "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n",
+            ),
         };
         writer.send_lines(&commands).await;
         loop {
@@ -147,6 +195,6 @@ async fn writes_of_a_pipeline_or_a_transaction_become_visible_in_their_order() {
             }
         }
         reader.call(&format!("EXISTS value{round}"), ":1\r\n").await;
-        writer.expect(&format!("{replies}:1\r\n+OK\r\n")).await;
+        writer.expect(&format!("{replies}+OK\r\n")).await;
     }
 }

@@ -1,6 +1,7 @@
 //! Transaction commands: MULTI, EXEC, DISCARD, WATCH and UNWATCH.
 //!
-//! A transaction on one key of a key-value group runs as one atomic update. Others run one command after the other.
+//! A transaction on one key of a key-value group runs as one atomic update. Clients also use transactions as
+//! pipelines, so one that only reads, or only overwrites, runs one command after the other. Any other is refused.
 //!
 //! After WATCH, a transaction may use only the watched key. Anything else is rejected by EXEC rather than by WATCH: a
 //! client that pipelines both would otherwise write without the check.
@@ -87,7 +88,10 @@ fn execute(client: &mut Client, call: &Call) -> Running {
     let (key, steps) = match (key, steps) {
         (Some(key), Some(Ok(steps))) => (key, steps),
         (_, Some(Err(refused))) if watched.is_some() => return Either::Left(Err(refused.into())),
-        _ => return Either::Left(Ok(client.transactions.run_one_by_one(commands).into())),
+        _ if is_pipeline(&commands) => {
+            return Either::Left(Ok(client.transactions.run_one_by_one(commands).into()));
+        }
+        _ => return Either::Left(Err(not_atomic(call, &commands).into())),
     };
     if let Some(tracking) = client.tracking.as_ref().filter(|_| call.tracks) {
         steps
@@ -98,6 +102,58 @@ fn execute(client: &mut Client, call: &Call) -> Running {
     let watched = watched.map(|watched| watched.state);
     let program = to_program(call, &group, watched, &steps);
     later(atomic::run(call.clone(), Some(key), program, move |call| run_steps(call, &group, watched, &steps)))
+}
+
+/// What a command does with its keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum KeyUse {
+    Read,
+    /// It sets a value or a TTL, or removes keys, whatever they hold.
+    Overwrite,
+    /// What it writes or returns depends on what the key holds.
+    Update,
+}
+
+impl KeyUse {
+    /// `None` for a command without keys.
+    fn of(words: &[Bytes]) -> Option<Self> {
+        let command = Command::find(words).ok()?;
+        let is_condition =
+            |word: &Bytes| ["nx", "xx", "get"].iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()));
+        match command.name {
+            "script" => None,
+            _ if command.keys != Keys::Everything && command.keys.of(words).next().is_none() => None,
+            _ if matches!(command.action, Action::Read(_)) => Some(KeyUse::Read),
+            "set" if !words[3..].iter().any(is_condition) => Some(KeyUse::Overwrite),
+            "expire" | "pexpire" | "expireat" | "pexpireat" if words.len() == 3 => Some(KeyUse::Overwrite),
+            "setex" | "psetex" | "mset" | "persist" | "del" | "unlink" | "flushdb" | "flushall" => {
+                Some(KeyUse::Overwrite)
+            }
+            _ => Some(KeyUse::Update),
+        }
+    }
+}
+
+/// True if the commands may run one by one, like the keys of an MGET or an MSET.
+fn is_pipeline(commands: &VecDeque<Words>) -> bool {
+    let mut uses = commands.iter().filter_map(|words| KeyUse::of(words));
+    match uses.next() {
+        None => true,
+        Some(KeyUse::Update) => uses.next().is_none(),
+        Some(first) => uses.all(|other| other == first),
+    }
+}
+
+/// The error for a transaction that is neither atomic nor a pipeline. An invalid name may be the cause.
+fn not_atomic(call: &Call, commands: &VecDeque<Words>) -> Reply {
+    let names = commands.iter().filter_map(|words| Some(Command::find(words).ok()?.keys.of(words)));
+    let reason = match names.flatten().find_map(|name| call.split_name(name).err()) {
+        Some(error) => message_of(&error),
+        None => "it cannot be atomic here; use one key of a key-value group, only reads, only unconditional writes, \
+                 or a pipeline without MULTI"
+            .to_owned(),
+    };
+    Reply::error(format!("EXECABORT Transaction discarded: {reason}"))
 }
 
 /// The transaction for the key's primary; `None` if it must run on this node.
