@@ -147,6 +147,7 @@ impl Node {
         let clients = Arc::clone(&program.clients);
         let shedder = Arc::clone(&program.shedder);
         member.background.spawn(Arc::clone(&clients).dispatch_forever());
+        member.background.spawn(Arc::clone(&clients).watch_for_pauses());
         let follower = Arc::clone(&program);
         let groups = Arc::clone(&member.parts.groups);
         member.background.spawn(async move { follower.feeds.follow(groups).await });

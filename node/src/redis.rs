@@ -1,10 +1,10 @@
 //! The Redis protocol (RESP) on a separate port, for Redis clients in any language.
 //!
-//! A key is `group:key`. The prefix is optional if there is only one group, or the settings name a default group. A GET
+//! A key is `group:key`, unless its database has only one group, or the settings name a default group. A GET
 //! of a missing key loads it: nil means that the source has no such key, never that the source has failed.
 //!
 //! * `session`: one connection. `input`: read-ahead. `queue`: concurrent commands and the order of their replies.
-//! * `work`: drives the input and the queue while the session waits.
+//! * `work`: drives the input and the queue while the session waits. `abandoned`: commands whose client has left.
 //! * `request`: parses commands, and rejects invalid ones with Redis's messages. `reply`: encodes replies.
 //! * `output`: the encoded replies until they are written. `transaction_reply`: collects the reply to EXEC.
 //! * `commands`: the command table and its handlers. `keys`: which arguments are keys.
@@ -17,6 +17,7 @@
 //! * `pattern`: glob patterns for keys. `key_list`: the result of KEYS. `quoted`: quoted arguments of inline commands.
 //! * `tracking`: invalidation messages for client-side caching.
 
+mod abandoned;
 mod atomic;
 mod call;
 mod client;

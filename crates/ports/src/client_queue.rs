@@ -17,6 +17,10 @@ use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::Instant;
 
+use crate::client_queue::pauses::Pauses;
+
+pub(crate) mod pauses;
+
 /// Connections per worker in a batch. With fewer, their calls to peers would share fewer writes.
 const BATCH_PER_WORKER: usize = 32;
 
@@ -51,6 +55,23 @@ pub fn is_current_abandoned() -> bool {
     connection.is_some_and(|connection| connection.is_abandoned.load(Ordering::Relaxed))
 }
 
+/// True if the client of [`CURRENT_CONNECTION`] has closed its side while its input waited for an overloaded or paused
+/// node. Its writes must store nothing: it may have gone on to write the same keys elsewhere.
+#[must_use]
+pub fn has_current_left() -> bool {
+    let has_left = CURRENT_CONNECTION.try_with(|connection| {
+        connection.as_ref().is_some_and(|connection| connection.has_left.load(Ordering::Relaxed))
+    });
+    has_left.unwrap_or(false)
+}
+
+/// Records that the input of [`CURRENT_CONNECTION`] has waited long in its socket, for [`has_current_left`].
+pub fn mark_current_late() {
+    if let Ok(Some(connection)) = CURRENT_CONNECTION.try_get() {
+        connection.set_late(true);
+    }
+}
+
 /// The queue of all client ports of a node. It holds each connection or call at most once.
 #[derive(Debug)]
 pub struct ClientQueue {
@@ -58,6 +79,7 @@ pub struct ClientQueue {
     batch: usize,
     batch_is_full: Notify,
     abandoned: AtomicU64,
+    pub(crate) pauses: Pauses,
 }
 
 #[derive(Debug, Default)]
@@ -86,7 +108,13 @@ impl ClientQueue {
             batch,
             batch_is_full: Notify::new(),
             abandoned: AtomicU64::new(0),
+            pauses: Pauses::default(),
         })
+    }
+
+    /// Notices pauses of the process, for [`has_current_left`]. It must run on a worker.
+    pub async fn watch_for_pauses(self: Arc<Self>) {
+        self.pauses.tick_forever().await;
     }
 
     /// Starts the next batch whenever one is full. It must run on a worker.
@@ -199,6 +227,10 @@ pub struct QueuedWaker {
     is_queued: AtomicBool,
     is_preferred: AtomicBool,
     is_abandoned: AtomicBool,
+    /// True from a long wait of its input until the next response.
+    is_late: AtomicBool,
+    /// True if its client has closed its side in that time.
+    has_left: AtomicBool,
     /// How long it has waited in the queue since it was last asked.
     waited_ms: AtomicU64,
 }
@@ -211,6 +243,8 @@ impl QueuedWaker {
             is_queued: AtomicBool::new(false),
             is_preferred: AtomicBool::new(false),
             is_abandoned: AtomicBool::new(false),
+            is_late: AtomicBool::new(false),
+            has_left: AtomicBool::new(false),
             waited_ms: AtomicU64::new(0),
         })
     }
@@ -228,6 +262,18 @@ impl QueuedWaker {
     /// Records that the client has closed its side while its request waited.
     pub(crate) fn mark_abandoned(&self) {
         self.is_abandoned.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_late(&self) -> bool {
+        self.is_late.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_late(&self, is_late: bool) {
+        self.is_late.store(is_late, Ordering::Relaxed);
+    }
+
+    pub(crate) fn mark_left(&self) {
+        self.has_left.store(true, Ordering::Relaxed);
     }
 
     /// Passes through the queue once.

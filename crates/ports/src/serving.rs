@@ -3,6 +3,7 @@
 use std::fmt;
 use std::future::{Ready, poll_fn, ready};
 use std::io;
+use std::mem;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use http_body_util::Either as EitherBody;
 use hyper::body::Incoming;
 use hyper::service::Service;
 use parking_lot::Mutex;
+use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, sleep_until};
 use tonic::Status;
 
@@ -38,9 +40,11 @@ use crate::http2::unread_input::UnreadInput;
 use crate::io::BoxedIo;
 use crate::outgoing::calls::{ROUTED_CALL_BYTES, RunningCall, hold_data};
 use crate::peeked_body::PeekedBody;
+use crate::serving::departure::Departure;
 use crate::serving::finish_on_drop::FinishOnDrop;
 use crate::serving::removal_body::RemovalBody;
 
+pub mod departure;
 pub mod finish_on_drop;
 mod removal_body;
 
@@ -125,6 +129,11 @@ pub trait Hits: Send + Sync + 'static {
 
     /// Whether gRPC calls of this path are removals. Like a DELETE, they continue if their client leaves.
     fn is_removal(&self, _path: &str) -> bool {
+        false
+    }
+
+    /// Whether this is a Set. It also continues if its client leaves, and its handler must then heed the [`Departure`].
+    fn is_set(&self, _method: &Method, _path: &str) -> bool {
         false
     }
 }
@@ -367,7 +376,8 @@ impl ConnectionService {
         }
     }
 
-    /// Routes a request. A removal runs even if its client leaves, because an old value would otherwise stay.
+    /// Routes a request. A removal runs even if its client leaves, because an old value would otherwise stay. So does
+    /// the invalidation by a Set.
     fn start_call(
         &self,
         mut request: Request<Body>,
@@ -379,8 +389,31 @@ impl ConnectionService {
             request = request.map(|body| Body::new(RemovalBody(body)));
         }
         let is_removal = is_grpc_removal || request.method() == Method::DELETE;
-        let response = Box::pin(self.clone().route(request, arrived, call));
-        if is_removal { Box::pin(FinishOnDrop::new(response)) } else { response }
+        let is_late = request.version() == Version::HTTP_2
+            && self.0.queued.as_ref().is_some_and(|queued| queued.is_late());
+        let departure = self.watch_if_set(&mut request);
+        let mut response = self.clone().route(request, arrived, call).boxed();
+        if is_late {
+            // hyper looks for the reset of a stream only while its call is pending.
+            response = yield_now().then(|()| response).boxed();
+        }
+        match departure {
+            Some(departure) => departure.watch_call(response),
+            None if is_removal => Box::pin(FinishOnDrop::new(response)),
+            None => response,
+        }
+    }
+
+    fn watch_if_set(&self, request: &mut Request<Body>) -> Option<Departure> {
+        if !self.0.endpoints.hits.as_ref()?.is_set(request.method(), request.uri().path()) {
+            return None;
+        }
+        let departure = Departure::default();
+        request.extensions_mut().insert(departure.clone());
+        if deadlines::is_grpc(request.headers()) {
+            *request.body_mut() = departure.watch_message(mem::take(request.body_mut()));
+        }
+        Some(departure)
     }
 
     /// Waits until this is an idle connection of a client whose memory others need.

@@ -20,6 +20,7 @@ use groupcache_group::replica::Filling;
 use groupcache_group::selector::{RemoveMatchingError, Selector};
 use groupcache_group::value::{Entry, Key, Outcome};
 use groupcache_member::configuration::MAX_KEY_BYTES;
+use groupcache_ports::deadlines;
 use tokio::time::{Instant, timeout_at};
 
 use crate::access::rules::Verb;
@@ -90,6 +91,18 @@ impl<'a> Writer<'a> {
         let group = self.open(Verb::Set)?;
         let keys = keys_to_remove(vec![key])?;
         run(deadline, group.remove(keys, source_version, deadline)).await
+    }
+
+    /// What remains of a Set whose caller has left: a read-through group loses the old value. A key-value group is left
+    /// alone, because the key may hold a newer value that exists nowhere else.
+    pub(crate) async fn abandon_set(&self, key: Bytes) {
+        if self.calls.group(self.name).is_ok_and(|group| !group.is_key_value())
+            && let Err(error) = self
+                .remove_outdated(key, attempts::version_of_late_purge(None), deadlines::deadline(None))
+                .await
+        {
+            tracing::debug!(%error, "the key of an abandoned Set could not be invalidated");
+        }
     }
 
     /// Invalidates the entries with any of these tags or key prefixes on every node.

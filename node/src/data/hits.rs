@@ -34,7 +34,9 @@ use crate::data::misses::UsualMiss;
 use crate::data::{busy, misses};
 use crate::grpc::{BATCH, PREFIX_BYTES, SESSION};
 use crate::http::key_response::KeyResponse;
+use crate::http::problem::error_response_in_memory;
 use crate::http::request::{self, Collection, KeyPath, TIMEOUT_HEADER};
+use crate::http::vary;
 use crate::traces::{self, Call};
 
 /// The path of a Get over gRPC.
@@ -146,6 +148,11 @@ impl Hits for CachedKeys {
         matches!(method, Some("Remove" | "RemoveMany" | "RemoveMatching" | "Flush"))
     }
 
+    fn is_set(&self, method: &Method, path: &str) -> bool {
+        (method == Method::PUT && path.starts_with("/v1/groups/"))
+            || path == "/groupcache.v1.CacheService/Set"
+    }
+
     fn answer_plain(&self, request: &PlainRequest<'_>, responses: &mut Responses) -> PlainOutcome {
         let since = traces::sampled_since(|name| request.header(name));
         let Some(mut headers) = request.headers(&HTTP_HEADERS) else { return to_router() };
@@ -157,7 +164,10 @@ impl Hits for CachedKeys {
         let span = since.map(|since| (since, Call::HTTP_GET));
         let authorization = request.authorization.map_or(Authorization::Absent, Authorization::One);
         match self.look_up(authorization, &headers, &get.group, &get.key, get.timeout, span) {
-            Lookup::SmallHit(hit) => KeyResponse::new(&hit, self.calls.now(), &headers).write(responses),
+            Lookup::SmallHit(hit) => match vary::check(self.calls.access(), &hit, request.all_headers()) {
+                Ok(()) => KeyResponse::new(&hit, self.calls.now(), &headers).write(responses),
+                Err(error) => responses.add_built(&error_response_in_memory(&error)),
+            },
             Lookup::Shed => busy::write_http_response(responses),
             Lookup::Begun { read: Read::Miss(admitted), caller } if misses::is_usual(request) => {
                 let miss = UsualMiss {
@@ -213,7 +223,10 @@ impl CachedKeys {
     }
 
     fn http_response(&self, hit: &Served, headers: &HeaderMap) -> Response<SmallBody> {
-        let response = KeyResponse::new(hit, self.calls.now(), headers).build();
+        let response = match vary::check(self.calls.access(), hit, vary::names_and_values(headers)) {
+            Ok(()) => KeyResponse::new(hit, self.calls.now(), headers).build(),
+            Err(error) => error_response_in_memory(&error),
+        };
         response.map(|data| SmallBody { data: Some(data), trailers: None })
     }
 

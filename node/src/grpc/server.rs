@@ -1,6 +1,6 @@
 //! The gRPC service of the data port: `groupcache.v1`, for applications.
 
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,6 +9,7 @@ use groupcache_group::value::Outcome;
 use groupcache_ports::connection::Connection;
 use groupcache_ports::deadlines::Timing;
 use groupcache_ports::outgoing::{AttachedPermits, SendPermit, response_with};
+use groupcache_ports::serving::departure::Departure;
 use groupcache_proto::cache::{self as wire, cache_service_server::CacheService, fill_request};
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
@@ -120,7 +121,17 @@ impl CacheService for DataServer {
     async fn set(&self, request: Request<wire::SetRequest>) -> Result<Response<wire::SetResponse>, Status> {
         let deadline = deadline_of(&request);
         let calls = self.calls.of(caller_of(&request));
-        write_response(attempts::set(calls, request.into_inner(), deadline).await)
+        let departure = Departure::of(request.extensions());
+        let request = request.into_inner();
+        // A client that sends attempts repeats the invalidation itself.
+        let outdated = request.attempt.is_none().then(|| (request.group.clone(), request.key.clone()));
+        if let Some(result) = departure.until(pin!(attempts::set(calls, request, deadline))).await {
+            return write_response(result);
+        }
+        if let Some((group, key)) = outdated {
+            Writer::new(calls, &group).abandon_set(key).await;
+        }
+        Err(Status::cancelled("the caller has left"))
     }
 
     async fn flush(

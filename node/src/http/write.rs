@@ -3,15 +3,18 @@
 //! Atomic operations use POST because proxies retry PUT and DELETE, and nodes of an earlier release would ignore the
 //! header on those methods. A web page cannot make a browser send the header cross-site.
 
+use std::pin::pin;
+
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
-use groupcache_group::group::Expiry;
+use groupcache_group::group::{Expiry, GetError};
 use groupcache_group::metadata::Metadata;
 use groupcache_group::operation::{Action, parse_number};
 use groupcache_group::primary::{Applied, Former, Returning};
 use groupcache_ports::connection::Connection;
 use groupcache_ports::outgoing::AttachedPermits;
+use groupcache_ports::serving::departure::Departure;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, StatusCode};
@@ -37,8 +40,31 @@ enum WriteKind {
     Take,
 }
 
-/// Answers a PUT, DELETE or POST of a key.
+/// Answers a PUT, DELETE or POST of a key. Only a DELETE and the invalidation by a PUT outlast their caller.
 pub(super) async fn serve(
+    calls: &Calls,
+    group: &str,
+    key: Bytes,
+    deadline: Instant,
+    request: Request<Body>,
+) -> Result<Response, CallError> {
+    let method = request.method().clone();
+    let departure = (method != Method::DELETE).then(|| Departure::of(request.extensions()));
+    let writer = Writer::new(calls.of(request.extensions().get().copied()), group);
+    {
+        let write = pin!(run(calls, group, key.clone(), deadline, request));
+        let Some(departure) = departure else { return write.await };
+        if let Some(result) = departure.until(write).await {
+            return result;
+        }
+    }
+    if method == Method::PUT {
+        writer.abandon_set(key).await;
+    }
+    Err(GetError::DeadlineExceeded.into())
+}
+
+async fn run(
     calls: &Calls,
     group: &str,
     key: Bytes,

@@ -6,6 +6,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
+use groupcache_ports::client_queue::mark_current_late;
 use groupcache_ports::outgoing::SMALL_BYTES;
 use groupcache_ports::spare_buffers::SpareBuffers;
 use tokio::io::{AsyncRead, ReadHalf};
@@ -36,8 +37,8 @@ enum InputMemory {
     Reserved,
     /// Reading pauses until a command has been consumed or has ended.
     Lacking,
-    /// No command runs that could free any, so the connection queues for this much.
-    Awaited(usize),
+    /// No command runs that could free any, so the connection has queued for this much since then.
+    Awaited(usize, Instant),
 }
 
 /// The input of one connection.
@@ -53,7 +54,7 @@ pub(super) struct Input<I> {
     memory: InputMemory,
     /// True once the client sends no more.
     pub(super) has_ended: bool,
-    /// True if the client has probably given up. Skipping its writes only saves work.
+    /// True if the client has closed its input after it has waited for replies.
     pub(super) has_given_up: bool,
     /// When the input became idle.
     idle_since: Option<Instant>,
@@ -84,8 +85,11 @@ impl<I: AsyncRead> Input<I> {
     /// Reads more input if it is needed, and there is memory for it beside the `in_use` bytes; otherwise never
     /// completes.
     pub(super) async fn read(&mut self, in_use: usize, replies: Replies) -> io::Result<()> {
-        if let InputMemory::Awaited(bytes) = self.memory {
+        if let InputMemory::Awaited(bytes, since) = self.memory {
             let grown = self.reservation.grow_to(bytes).await;
+            if since.elapsed() > IDLE_TIMEOUT {
+                mark_current_late();
+            }
             self.memory = if grown.is_ok() { InputMemory::Reserved } else { InputMemory::Lacking };
             self.error = grown.err().map(|exhausted| format!("ERR {exhausted}"));
             return Ok(());
@@ -199,11 +203,11 @@ impl<I: AsyncRead> Input<I> {
         }
         self.received.shrink();
         self.incomplete_bytes = self.received.command_bytes();
-        if !matches!(self.memory, InputMemory::Awaited(_)) {
+        if !matches!(self.memory, InputMemory::Awaited(..)) {
             self.memory = if self.reserve(in_use) {
                 InputMemory::Reserved
             } else if is_idle {
-                InputMemory::Awaited(self.memory_bytes(in_use))
+                InputMemory::Awaited(self.memory_bytes(in_use), Instant::now())
             } else {
                 InputMemory::Lacking
             };

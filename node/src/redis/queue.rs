@@ -17,9 +17,9 @@ use groupcache_memory::working_memory::{Charge, MULTIPLEXED_CALL_BYTES, Purpose,
 use groupcache_ports::outgoing::SMALL_BYTES;
 use tokio::time::Instant;
 
+use crate::redis::abandoned;
 use crate::redis::call::{Call, CallResult, Failure, RunWithKeys};
 use crate::redis::keys::{EVERYTHING, Keys};
-use crate::redis::reply::Reply;
 
 /// Maximum number of commands in progress per client, and so the number of callers that can share a connection.
 const MAX_COMMANDS: usize = 1024;
@@ -34,9 +34,6 @@ const ENTRY_BYTES: usize = size_of::<InProgress>() + size_of::<(u64, Uses)>();
 /// Maximum number of bytes of small values that wait for the results of earlier commands. Large ones have memory of
 /// their own.
 const MAX_WAITING_BYTES: usize = 128 * SMALL_BYTES;
-
-/// The removals, without which an old value would stay, and WATCH, on which a later one may depend.
-const ALWAYS_RUN: [&str; 5] = ["del", "unlink", "flushdb", "flushall", "watch"];
 
 /// The commands of a connection that are not answered yet.
 pub(super) struct Queue {
@@ -92,11 +89,6 @@ impl Started {
             let uses = keys.entry(*key).or_default();
             *(if self.read.is_none() { &mut uses.writes } else { &mut uses.reads }) += 1;
         }
-    }
-
-    /// True if it runs even if its client has given up.
-    fn must_finish(&self) -> bool {
-        ALWAYS_RUN.iter().any(|name| self.call.words[0].eq_ignore_ascii_case(name.as_bytes()))
     }
 }
 
@@ -218,8 +210,8 @@ impl Queue {
 
     /// Adds a command that is running.
     pub(super) fn push_running(&mut self, command: Started, mut result: BoxFuture<'static, CallResult>) {
-        if self.is_abandoned && !command.must_finish() {
-            result = canceled();
+        if self.is_abandoned {
+            result = abandoned::remainder(&command.call, result);
         }
         command.add_uses(&mut self.keys);
         self.writes += usize::from(command.read.is_none());
@@ -229,15 +221,15 @@ impl Queue {
         self.charge.resize(self.memory());
     }
 
-    /// Cancels the running commands and all later ones, except for removals. The client has given up.
+    /// Cancels the running commands and all later ones, except for what they remove. The client has given up.
     pub(super) fn abandon(&mut self) {
         if mem::replace(&mut self.is_abandoned, true) {
             return;
         }
         for mut running in self.running.take_all() {
             let command = &self.commands[(running.number - self.first) as usize];
-            if !command.run.as_ref().is_some_and(Started::must_finish) {
-                running.result = canceled();
+            if let Some(started) = &command.run {
+                running.result = abandoned::remainder(&started.call, running.result);
             }
             self.running.push(running);
         }
@@ -310,12 +302,6 @@ impl Queue {
             }
         }
     }
-}
-
-fn canceled() -> BoxFuture<'static, CallResult> {
-    const REASON: &str =
-        "ERR outcome unknown: the command was canceled because the client has closed the connection";
-    Box::pin(std::future::ready(Err(Reply::error(REASON).into())))
 }
 
 /// The size of a value in the result that has no memory of its own.

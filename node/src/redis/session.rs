@@ -207,6 +207,10 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         if let Some(tracking) = self.client.tracking.as_ref().filter(|_| call.tracks && !is_write) {
             tracking.note_reads(&call.tracked_names(command.keys.of(&call.words)));
         }
+        if is_write {
+            self.work.check_client();
+        }
+        let queue = &self.work.queue;
         let mut running = run(&call);
         // A read of cached keys, and a write that needs no other node, are ready immediately. In the queue they would
         // pay for the hash of each key, and a write for sending its reply alone. Scripts take too long to run in a row.
@@ -288,6 +292,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         match run(&mut self.client, &call) {
             Either::Left(result) => self.finish(result).await,
             Either::Right(result) => {
+                self.work.check_client();
                 self.work.queue.push_running(
                     Started { read: None, call, keys: vec![EVERYTHING], unhashed: None, bytes },
                     result,

@@ -3,6 +3,8 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use futures::future::poll_immediate;
+use groupcache_ports::client_queue::has_current_left;
 use tokio::io::AsyncRead;
 
 use crate::redis::input::{IDLE_TIMEOUT, Input, Replies};
@@ -34,6 +36,13 @@ impl<I: AsyncRead> Work<I> {
         self.queue.running_bytes + self.held_bytes
     }
 
+    /// Call it before a write starts. Gives up the commands of a client that has left while they waited for the node.
+    pub(super) fn check_client(&mut self) {
+        if has_current_left() {
+            self.queue.abandon();
+        }
+    }
+
     /// False if the client may have given up. Its writes must then go through the queue, where they can be dropped.
     pub(super) fn may_write(&self) -> bool {
         self.closed_without_waiting != Some(false) && !self.queue.is_abandoned()
@@ -57,14 +66,18 @@ impl<I: AsyncRead> Work<I> {
         if self.queue.writes > 0 && self.input.has_given_up {
             self.queue.abandon();
         }
-        tokio::select! {
+        let mut read = tokio::select! {
             biased;
-            () = self.queue.next_result() => {}
-            read = self.input.read(in_use, replies) => {
-                if read.is_err() {
-                    self.queue.abandon();
-                }
-            }
+            () = self.queue.next_result() => None,
+            read = self.input.read(in_use, replies) => Some(read),
+        };
+        // A postponed write starts next, and its client may have left at the same time.
+        if read.is_none() && self.held_bytes > 0 {
+            read = poll_immediate(self.input.read(in_use, replies)).await;
+        }
+        // Hits do not pay for this check: the session makes it before a write starts.
+        if matches!(read, Some(Err(_))) || (self.queue.writes > 0 && has_current_left()) {
+            self.queue.abandon();
         }
         self.note_progress();
     }

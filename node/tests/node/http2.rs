@@ -103,6 +103,12 @@ pub(crate) fn burst(keys: &[String]) -> Vec<u8> {
     bytes
 }
 
+/// All bytes of a client that connects, makes a call, and cancels it.
+pub(crate) fn canceled_call(method: &str, message: &impl Message) -> Vec<u8> {
+    let data = frame(DATA, END_STREAM, 1, &with_prefix(message));
+    [burst(&[]), head_of(method, 1), data, frame(RST_STREAM, 0, 1, &CANCEL)].concat()
+}
+
 /// Odd numbers, as clients use them.
 fn streams(numbers: Range<u32>) -> impl DoubleEndedIterator<Item = u32> {
     numbers.map(|number| 2 * number + 1)

@@ -12,7 +12,9 @@ use futures::FutureExt;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf, Ready};
 use tokio::task::coop::unconstrained;
+use tokio::time::Instant;
 
+use crate::client_queue::pauses::MIN_PAUSE;
 use crate::client_queue::{ClientQueue, QueuedWaker};
 use crate::io::Socket;
 
@@ -44,6 +46,8 @@ pub(crate) struct QueuedSocket {
     waker: Waker,
     /// Until its first input is read: how long the connection may have waited to be accepted.
     backlog_wait: Option<Duration>,
+    /// No pause of the process can end sooner.
+    next_pause_end: Instant,
 }
 
 impl QueuedSocket {
@@ -57,6 +61,7 @@ impl QueuedSocket {
             task: Waker::noop().clone(),
             waker,
             backlog_wait: Some(backlog_wait),
+            next_pause_end: Instant::now(),
         }
     }
 
@@ -64,9 +69,33 @@ impl QueuedSocket {
         Arc::clone(&self.queued)
     }
 
-    /// Whether the client has closed its side. The runtime knows that without a system call, unless the socket is new.
-    fn has_hung_up(&self, is_new: bool) -> bool {
-        if is_new && matches!(SockRef::from(self.socket.tcp()).peek(&mut [MaybeUninit::uninit()]), Ok(0)) {
+    /// Whether a pause of the process has just ended.
+    fn was_paused(&mut self) -> bool {
+        let now = Instant::now();
+        if now >= self.next_pause_end {
+            let Some(end) = self.port.queue.pauses.next_end(now) else { return true };
+            self.next_pause_end = end;
+        }
+        false
+    }
+
+    /// After a read: records whether the client has left while its input waited. The end of a large request may still
+    /// be with the client's kernel, so this looks again after each read, until the client gets a response.
+    fn check_client(&mut self, queue_wait: Duration) {
+        // A stall of a busy host is enough for a short wait in the backlog.
+        if queue_wait >= ABANDONED_AFTER || self.backlog_wait >= Some(MIN_PAUSE) || self.was_paused() {
+            self.queued.set_late(true);
+        }
+        if self.queued.is_late() && self.has_hung_up(true) {
+            self.queued.mark_left();
+        }
+    }
+
+    /// Whether the client has closed its side. The runtime knows that without a system call, unless the socket is new
+    /// or that has only just happened.
+    fn has_hung_up(&self, asks_kernel: bool) -> bool {
+        if asks_kernel && matches!(SockRef::from(self.socket.tcp()).peek(&mut [MaybeUninit::uninit()]), Ok(0))
+        {
             return true;
         }
         let readiness = unconstrained(self.socket.tcp().ready(Interest::READABLE)).now_or_never();
@@ -84,6 +113,7 @@ impl AsyncRead for QueuedSocket {
         let queue_wait = this.queued.take_wait();
         let before = buf.filled().len();
         ready!(Pin::new(&mut this.socket).poll_read(&mut Context::from_waker(&this.waker), buf))?;
+        this.check_client(queue_wait);
 
         // After a read that fills its buffer, the end of the input may still be hidden behind the rest.
         let backlog_wait = if buf.remaining() == 0 { this.backlog_wait } else { this.backlog_wait.take() };
@@ -111,6 +141,7 @@ impl AsyncRead for QueuedSocket {
 
 impl AsyncWrite for QueuedSocket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        self.queued.set_late(false);
         Pin::new(&mut self.socket).poll_write(cx, buf)
     }
 
@@ -119,6 +150,7 @@ impl AsyncWrite for QueuedSocket {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.queued.set_late(false);
         Pin::new(&mut self.socket).poll_write_vectored(cx, bufs)
     }
 
