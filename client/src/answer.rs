@@ -39,6 +39,8 @@ pub struct Lookup {
     pub http_status: Option<u16>,
     /// True if the key may exist, but is not cached: the group has `loader: Caller`, and the call had no getter.
     pub needs_getter: bool,
+    /// True if the source meant the value for one caller. No other call gets it.
+    pub is_private: bool,
 }
 
 impl Deref for Lookup {
@@ -51,7 +53,7 @@ impl Deref for Lookup {
 
 impl From<Answer> for Lookup {
     fn from(answer: Answer) -> Self {
-        Lookup { answer, content_type: None, http_status: None, needs_getter: false }
+        Lookup { answer, content_type: None, http_status: None, needs_getter: false, is_private: false }
     }
 }
 
@@ -75,6 +77,7 @@ impl Lookup {
             content_type: Some(std::mem::take(&mut wire.content_type)).filter(|text| !text.is_empty()),
             http_status: u16::try_from(wire.http_status).ok().filter(|status| *status != 0),
             needs_getter: wire.needs_getter,
+            is_private: wire.is_private,
             answer: Answer::from_wire(wire)?,
         })
     }

@@ -76,6 +76,8 @@ pub struct LookupError {
     pub location: Option<Box<str>>,
     /// How long the source or the node has asked callers to wait.
     pub retry_after: Option<Duration>,
+    /// True if the source meant its answer about the key for one caller.
+    pub is_private: bool,
 }
 
 impl From<GetError> for LookupError {
@@ -87,6 +89,7 @@ impl From<GetError> for LookupError {
             http_status: None,
             location: None,
             retry_after: None,
+            is_private: false,
         }
     }
 }
@@ -99,9 +102,10 @@ impl From<LookupError> for GetError {
 
 impl From<Failure> for LookupError {
     fn from(failure: Failure) -> Self {
-        let SourceStatus { about_key, http_status, location } = failure.source_status();
+        let SourceStatus { about_key, http_status, location, is_private } = failure.source_status();
         LookupError {
             is_about_key: about_key,
+            is_private,
             is_loader_failure: failure.reason() == Some(Reason::LoaderFailed),
             http_status: u16::try_from(http_status).ok().filter(|status| *status != 0),
             location: Some(location.into_boxed_str()).filter(|location| !location.is_empty()),

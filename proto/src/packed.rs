@@ -28,7 +28,7 @@ impl Packer {
     }
 
     /// Adds the result for the next key. `value` replaces the outcome in `response`, which is ignored; `None` means
-    /// that the key does not exist. A response with an `http_status` cannot be packed.
+    /// that the key does not exist. A response with `http_status` or `is_private` cannot be packed.
     pub fn add(&mut self, value: Option<&[u8]>, response: &GetResponse) {
         let Packed { lengths, ttls_ms, ages_ms, sources, source_versions, content_types, types, .. } =
             &mut self.packed;
@@ -85,6 +85,7 @@ impl Packed {
                 content_type: content_type.cloned().unwrap_or_default(),
                 http_status: 0,
                 needs_getter: false,
+                is_private: false,
                 outcome: outcome(&mut values, length),
                 ttl_remaining_ms: value(&ttls_ms).checked_sub(1),
                 age_ms: value(&ages_ms),

@@ -99,6 +99,7 @@ impl SourceStatus {
     pub fn into_metadata(self) -> HashMap<String, String> {
         let fields = [
             ("about_key", self.about_key.then(|| "true".to_owned())),
+            ("is_private", self.is_private.then(|| "true".to_owned())),
             ("http_status", (self.http_status != 0).then(|| self.http_status.to_string())),
             ("location", Some(self.location).filter(|location| !location.is_empty())),
         ];
@@ -110,6 +111,7 @@ impl SourceStatus {
     pub fn from_metadata(mut metadata: HashMap<String, String>) -> Self {
         SourceStatus {
             about_key: metadata.get("about_key").is_some_and(|text| text == "true"),
+            is_private: metadata.get("is_private").is_some_and(|text| text == "true"),
             http_status: metadata.get("http_status").and_then(|text| text.parse().ok()).unwrap_or_default(),
             location: metadata.remove("location").unwrap_or_default(),
         }

@@ -17,8 +17,8 @@ const MAX_GET_MS = 10_000;
 const FIRST_PAUSE_MS = 50;
 
 export type Answer =
-  /** Both times are rounded down. `ttlSeconds` is what remains, or Infinity. */
-  | { kind: "entry"; entry: Entry; ageSeconds: number; ttlSeconds: number }
+  /** Both times are rounded down. `ttlSeconds` is what remains, or Infinity. A private entry is for one caller. */
+  | { kind: "entry"; entry: Entry; ageSeconds: number; ttlSeconds: number; isPrivate: boolean }
   | { kind: "token"; token: LoadToken }
   /** Another caller's load has failed or has ended with "not found", or no load was offered. */
   | { kind: "no value" };
@@ -103,7 +103,9 @@ function answerOf(response: Response): Answer {
   const entry = entryOf(response);
   if (entry !== undefined) {
     const ttl = /; ttl=(-?\d+)/.exec(String(response.headers["cache-status"]))?.[1];
-    return { kind: "entry", entry, ageSeconds: Number(response.headers.age), ttlSeconds: Number(ttl ?? Infinity) };
+    const ageSeconds = Number(response.headers.age);
+    const isPrivate = String(response.headers["cache-control"]).includes("private");
+    return { kind: "entry", entry, ageSeconds, ttlSeconds: Number(ttl ?? Infinity), isPrivate };
   }
   if (["no-such-key", "loader-failed", "not-cached"].includes(problemOf(response).type)) {
     return { kind: "no value" };

@@ -102,6 +102,10 @@ export class Reader {
     // An abort does not cancel the Get: a token that is already on its way would hold up the other processes.
     const get = this.#api.get(first.key, this.#api.timeouts.loadTimeoutMs);
     const answer = await this.#sameTicks.gets.join(this.#orMiss(get));
+    if (answer.kind === "entry" && answer.isPrivate) {
+      // Another batch would again answer only one of them.
+      calls.splice(1).forEach((call) => void this.#serveOrReject([call]));
+    }
     const missed = calls.filter((call) => isWaiting(call) && !this.#answerFromCache(call, answer));
     const token = answer.kind === "token" ? answer.token : undefined;
     const [loader, ...others] = missed;

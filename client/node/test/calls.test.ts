@@ -18,6 +18,24 @@ test("concurrent calls share a request", async (t) => {
   assert.deepEqual([group.stats().loads, group.stats().hits], [1, 99]);
 });
 
+test("a private value reaches one call, and the others ask at once", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  const { group } = connect(proxy.address);
+  await group.set("private", 0);
+  let tokens = 0;
+  proxy.handle = async (request) => {
+    const response = await proxy.forward(request);
+    if (!proxy.gets().includes(request)) {
+      return response;
+    }
+    const token = tokens++;
+    await waitUntil(() => token === 0 || tokens === 5);
+    const headers = { ...response.headers, "cache-control": "private, no-store" };
+    return { ...response, headers, body: Buffer.from(String(token)) };
+  };
+  assert.equal(new Set(await times(5, () => group.getOrLoad("private", mustNotRun))).size, 5);
+});
+
 test("a call after another client's remove does not share a hit that is under way", async (t) => {
   const proxy = await Proxy.start(t, ring.address(0));
   const { group } = connect(proxy.address);

@@ -95,15 +95,24 @@ impl SharedGets {
                 timeout_class: timeout_class(read.client.deadline),
             };
             let joined = self.flights.join(id);
+            let is_first = joined.flight.is_some();
             if let Some(flight) = joined.flight {
                 // In a task, so that the others do not depend on this caller being polled.
                 tokio::spawn(send(flight, read.client.clone(), read.getter.cloned(), read.deadline));
             }
             if let Ok(Ok(result)) = timeout_at(read.deadline, joined.result).await {
-                return result;
+                // Another shared call would again answer only one of its callers.
+                return if !is_first && is_private(&result) { read.get(key).await } else { result };
             }
         }
         Err(GetError::DeadlineExceeded.into())
+    }
+}
+
+fn is_private(result: &Result<Lookup, LookupError>) -> bool {
+    match result {
+        Ok(lookup) => lookup.is_private,
+        Err(failed) => failed.is_private,
     }
 }
 

@@ -67,12 +67,13 @@ impl<'a> Batch<'a> {
         self.bytes.len()
     }
 
-    /// Records values that have arrived, as the position of a key and the bytes of its value.
+    /// Records values that have arrived, as the position of a key and the bytes of its value. They replace what
+    /// was recorded for that position.
     pub fn add_values(&mut self, values: impl IntoIterator<Item = (usize, usize)>) {
         for (place, bytes) in values {
             if let Some(known) = self.bytes.get_mut(place) {
+                self.total = self.total - *known + bytes;
                 *known = bytes;
-                self.total += bytes;
             }
         }
         self.drop_excess();

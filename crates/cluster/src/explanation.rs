@@ -146,7 +146,7 @@ reasons! {
     NoSuchKey, "no_such_key": "the source has no such key; set the group's negativeTtlSeconds to cache that answer";
     TooLarge, "too_large": "its value is over the group's maxValueBytes; raise that";
     NoRoom, "no_room": "its value would take too much of the group's memory; raise maxBytes";
-    ZeroTtl, "zero_ttl": "the loader disabled caching: a TTL of 0, or a header such as Cache-Control: no-store";
+    ZeroTtl, "zero_ttl": "the loader disabled caching: a TTL of 0, or a header such as Cache-Control: no-cache";
     SourceLag, "source_lag": "it was loaded within the group's sourceLagSeconds after a Remove, or after the node's start";
     Overtaken, "overtaken": "its last load may be outdated: a Remove or Set arrived during the load, or a higher source version is known";
     Removed, "removed": "a Remove or Set dropped it after its last load";
@@ -158,4 +158,5 @@ reasons! {
     NotSet, "not_set": "this is a key-value group, and the key was never Set, or has expired, or was removed or evicted";
     InvalidTags, "invalid_tags": "its tags are over the limits, so it could not be invalidated: at most 1,024 tags of 1 to 255 bytes of UTF-8, and 16 KiB in total";
     NoGetter, "no_getter": "the group has loader: Caller, and no getter has loaded the key recently; a Get without a getter, as over HTTP or Redis, does not load it";
+    Private, "private": "the response was for one caller: it had Cache-Control: private or no-store, or Set-Cookie without a lifetime; if all callers may have it, change that header, or set the loader's http.sharing to Always";
 }

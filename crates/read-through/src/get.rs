@@ -3,7 +3,8 @@
 //! 1. [`Gets::serve`] answers with an entry that is stale or due for a refresh, if there is one.
 //! 2. [`Gets::join_flights`] joins the key's flight, or starts it: a load at the owner, and a fetch elsewhere.
 //! 3. The flight runs in its own task (`load`, `fetch`). It caches its result, and ends with a [`FlightOutcome`].
-//! 4. [`Gets::wait`] turns that outcome into the Get's result, or returns to step 2.
+//! 4. [`Gets::wait`] turns that outcome into the Get's result, or returns to step 2: if the outcome is outdated, or
+//!    was meant only for the Get that started the flight.
 
 use std::sync::Arc;
 
@@ -13,6 +14,7 @@ use groupcache_cluster::stats::Count;
 use groupcache_cluster::{caller, rules, simulation};
 use groupcache_memory::budget::{Budget, Reservation};
 use groupcache_store::value::Key;
+use smallvec::smallvec;
 use tokio::time::Instant;
 
 use crate::audit::Audit;
@@ -22,7 +24,9 @@ use crate::get::fetch::Fetches;
 use crate::get::fetch::context::FetchContext;
 use crate::get::flight_outcome::FlightOutcome;
 use crate::get::load::Loads;
-use crate::get::miss::{PerKey, answer_in_place_of_error, is_outdated, key_requests, no_memory};
+use crate::get::miss::{
+    KeyRequest, PerKey, answer_in_place_of_error, is_outdated, key_request, key_requests, no_memory,
+};
 use crate::get::refresh::Refreshes;
 use crate::get::waiting_gets::GET_BYTES;
 use crate::owners::{Forwarding, is_mine};
@@ -119,10 +123,14 @@ impl Gets {
     }
 
     fn join_flight(&self, key: Key, origin: Origin, deadline: Instant) -> PendingGet {
-        match self.join_flights([key], origin, deadline, None, &[]).pop() {
-            Some(pending) => pending,
-            None => unreachable!("there is one result for each key"),
-        }
+        only_one(self.join_flights([key], origin, deadline, None, &[]))
+    }
+
+    /// Starts a flight that no other Get joins, for a key whose answers are private.
+    pub(crate) fn start_exclusive_flight(&self, key: Key, origin: Origin, deadline: Instant) -> PendingGet {
+        let request = key_request(&self.cache, key, self.cache.leases.clock().now());
+        let request = KeyRequest { is_exclusive: true, ..request };
+        only_one(self.join_requested(smallvec![request], origin, deadline, &[]))
     }
 
     /// Joins or starts a flight for each key: a load if this node is responsible, otherwise a fetch. A peer's Get is
@@ -138,8 +146,17 @@ impl Gets {
         memory: Option<&Arc<Reservation>>,
         unreachable: &[String],
     ) -> PerKey<PendingGet> {
-        // The generations are read before the view: see `load_conditions`.
-        let requests = key_requests(&self.cache, keys, memory);
+        self.join_requested(key_requests(&self.cache, keys, memory), origin, deadline, unreachable)
+    }
+
+    fn join_requested(
+        &self,
+        requests: PerKey<KeyRequest>,
+        origin: Origin,
+        deadline: Instant,
+        unreachable: &[String],
+    ) -> PerKey<PendingGet> {
+        // The generations in the requests were read before the view: see `load_conditions`.
         let state = self.cache.state.load_full();
         let Some(view) = &state.view else {
             return requests
@@ -217,9 +234,10 @@ impl Gets {
                 Err(WaitError::Deadline) => return deadline_exceeded(),
             };
             let is_outdated = late_join.is_some_and(|join| is_outdated(&self.cache, &join, &outcome));
+            let is_for_another = joined && outcome.is_private();
             match outcome {
                 // The next flight starts after this Get, so further purges cannot starve it.
-                _ if is_outdated => {}
+                _ if is_outdated || is_for_another => {}
                 FlightOutcome::Answered(answer) if joined => return (Ok(answer), Count::Joined),
                 FlightOutcome::Answered(answer) => return with_count(Ok(answer)),
                 FlightOutcome::Failed(error) => {
@@ -235,7 +253,12 @@ impl Gets {
                     getter_restarts += 1;
                 }
             }
-            waiter = match self.join_flight(key.clone(), origin, deadline) {
+            let next = if is_for_another {
+                self.start_exclusive_flight(key.clone(), origin, deadline)
+            } else {
+                self.join_flight(key.clone(), origin, deadline)
+            };
+            waiter = match next {
                 PendingGet::Waiting(waiter) => waiter,
                 PendingGet::Rejected(key, error) => return self.reject(&key, origin, *error),
             };
@@ -267,6 +290,13 @@ impl Gets {
             Origin::Client => (Ok(miss), end),
             Origin::Peer => (Err(caller::no_getter_error().into()), end),
         }
+    }
+}
+
+fn only_one(mut pending: PerKey<PendingGet>) -> PendingGet {
+    match pending.pop() {
+        Some(pending) => pending,
+        None => unreachable!("there is one result for each key"),
     }
 }
 

@@ -253,6 +253,21 @@ pub struct HttpLoader {
     #[schemars(length(max = MAX_TAG_HEADERS), inner(length(min = 1, max = MAX_NAME_BYTES), regex(pattern = r"^[A-Za-z0-9_-]+$")))]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub tag_headers: Option<Vec<String>>,
+
+    /// Which responses callers share. Defaults to `ByHeaders`; setting that states that responses for one caller are
+    /// intended. A change to or from `Always` flushes the groups once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sharing: Option<Sharing>,
+}
+
+/// Which responses of an HTTP loader callers share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum Sharing {
+    /// A response with `private` or `no-store`, or with `Set-Cookie` and no lifetime, reaches one caller. An HTTP
+    /// caller that sends a header which the response names in `Vary` gets an error.
+    ByHeaders,
+    /// Every response is the same for all callers: `private`, `no-store`, `Set-Cookie` and `Vary` are ignored.
+    Always,
 }
 
 impl HttpLoader {

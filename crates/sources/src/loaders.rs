@@ -3,7 +3,7 @@
 //! * [`grpc`]: loaders that implement `groupcache.loader.v1`. `connections` manages the connections, `activity` detects
 //!   unresponsive ones, and `batch_limit` adapts the batch size.
 //! * [`http`]: loaders that respond to GET. `pool` manages the connections, and [`freshness`] derives the TTL from the
-//!   headers.
+//!   headers. [`vary`] tells which headers of callers a response depends on.
 //! * `sql`: PostgreSQL queries. [`databases`] holds their connection pools, and `database_server` connects.
 //! * `credentials`: how the node authenticates to a loader.
 //! * `resolver` resolves a loader's name and rejects forbidden addresses; `dialer` connects with TCP and TLS.
@@ -74,6 +74,7 @@ mod stopwatch;
 pub mod tag_headers;
 #[cfg(test)]
 mod test_servers;
+pub mod vary;
 pub mod verdict;
 
 /// The User-Agent header of requests to loaders.

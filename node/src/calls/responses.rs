@@ -174,6 +174,7 @@ fn source_codes(ServeError { error, status: said, .. }: &ServeError) -> (Code, u
 fn source_status(error: &CallError) -> Option<cache::SourceStatus> {
     error.source_status().map(|said| cache::SourceStatus {
         about_key: said.is_about_key,
+        is_private: said.is_private,
         http_status: said.http_status.unwrap_or_default().into(),
         location: said.location.as_deref().unwrap_or_default().to_owned(),
     })
@@ -306,6 +307,7 @@ pub(crate) fn response_metadata(answer: &Served, now: Instant) -> cache::GetResp
         content_type: answer.metadata.content_type().map(str::to_owned).unwrap_or_default(),
         http_status: answer.metadata.http_status().unwrap_or_default().into(),
         needs_getter: answer.lacks_getter,
+        is_private: !answer.is_hit && answer.metadata.is_private(),
         outcome: None,
     }
 }

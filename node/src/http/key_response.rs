@@ -26,6 +26,8 @@ const CACHE_STATUS: HeaderName = HeaderName::from_static("cache-status");
 /// Invalidations reach only this cache, so intermediate caches must revalidate.
 static NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
 static NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
+/// Tells a client that merges its Gets to give the value to one caller.
+static PRIVATE: HeaderValue = HeaderValue::from_static("private, no-store");
 static BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
 /// A browser gives stored HTML or SVG an origin of its own and runs none of its scripts, and never guesses a type.
@@ -122,11 +124,12 @@ impl<'a> KeyResponse<'a> {
         responses.add(self.status, put_headers, self.body());
     }
 
-    /// False for a value that is loaded without a lifetime or validators, as one that its source marks `no-store` or
-    /// `private` is.
+    /// False for a value that is private, or is loaded without a lifetime or validators.
     fn is_storable(&self) -> bool {
         let Served { is_hit, entry, metadata, .. } = self.answer;
-        *is_hit || entry.expires.is_none_or(|expires| expires > self.now) || metadata.has_validators()
+        *is_hit
+            || entry.expires.is_none_or(|expires| expires > self.now)
+            || (metadata.has_validators() && !metadata.is_private())
     }
 
     fn each_header(&self, mut add: impl FnMut(HeaderName, HeaderText<'_>)) {
@@ -155,6 +158,8 @@ impl<'a> KeyResponse<'a> {
         add(AGE, HeaderText::Formatted(&|text| put_number(text, age)));
         if self.is_storable() {
             add(CACHE_CONTROL, HeaderText::Usual(&NO_CACHE, b"cache-control: no-cache\r\n"));
+        } else if metadata.is_private() {
+            add(CACHE_CONTROL, HeaderText::Fixed(&PRIVATE));
         } else {
             add(CACHE_CONTROL, HeaderText::Fixed(&NO_STORE));
         }

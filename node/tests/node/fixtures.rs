@@ -28,6 +28,7 @@ pub(crate) fn settings(kind: LoaderKind) -> LoaderSettings {
         kind,
         tls: None,
         tag_headers: None,
+        sharing: None,
         credentials: Credentials::default(),
         timeout: Duration::from_secs(20),
         max_in_flight: 64,

@@ -90,6 +90,5 @@ mod tokens;
 mod unknown_groups;
 mod unread;
 mod updates;
-mod vary;
 mod virtual_time;
 mod zones;

@@ -106,7 +106,7 @@ async fn grpc_callers_and_the_rust_client_get_it_as_details() {
 async fn downstream_caches_learn_what_is_private_and_what_was_a_hit() {
     let cluster = start().await;
     for (said, control, statuses) in [
-        ("200", "no-store", ["fwd=miss", "fwd=miss"]),
+        ("200", "private, no-store", ["fwd=miss", "fwd=miss"]),
         ("203", "no-cache", ["fwd=miss", "hit"]),
         ("404", "no-store", ["fwd=miss", "hit"]),
         ("410", "no-store", ["fwd=miss", "hit"]),

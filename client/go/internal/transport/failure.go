@@ -169,6 +169,7 @@ func fromStatus(err error) *Failure {
 			failure.Reason = info.Reason
 			failure.Source = &cachepb.SourceStatus{
 				AboutKey:   info.Metadata["about_key"] == "true",
+				IsPrivate:  info.Metadata["is_private"] == "true",
 				HttpStatus: uint32(httpStatus),
 				Location:   info.Metadata["location"],
 			}

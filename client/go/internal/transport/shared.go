@@ -82,6 +82,10 @@ func (s *sharedGets) get(
 		}
 		select {
 		case <-c.done:
+			if c.isPrivate() {
+				// Another shared call would again answer only its sender.
+				return send()
+			}
 			if !c.abandoned {
 				return c.result, c.failure
 			}
@@ -127,6 +131,14 @@ func (s *sharedGets) finish(key sharedKey, c *sharedCall) {
 	} else if calls.sent == 0 {
 		delete(s.keys, key)
 	}
+}
+
+// isPrivate reports whether the source meant its answer for one caller.
+func (c *sharedCall) isPrivate() bool {
+	if c.failure != nil {
+		return c.failure.Source.GetIsPrivate()
+	}
+	return c.result.Private
 }
 
 func (c *sharedCall) awaitStart(ctx context.Context, deadline time.Time, earlierCalls int) {

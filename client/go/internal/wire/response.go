@@ -37,6 +37,7 @@ const (
 	getSource        = 6
 	getSourceVersion = 7
 	getContentType   = 8
+	getIsPrivate     = 12
 )
 
 // Response is a SessionResponse. Values are copied, so that one which the application keeps does not retain the message.
@@ -157,6 +158,8 @@ func (r *Response) decodeGet(message []byte, result *Result) error {
 				r.contentType = string(field.bytes)
 			}
 			result.ContentType = r.contentType
+		case getIsPrivate:
+			result.Private = field.varint != 0
 		}
 	}
 	return field.err

@@ -25,6 +25,8 @@ type Result struct {
 	Expires       bool
 	// Direct is true if a getter has run without the cluster.
 	Direct bool
+	// Private is true if the source meant the value for one caller.
+	Private bool
 }
 
 // An outcome of a later release must not be mistaken for "not found".
@@ -51,6 +53,7 @@ func FromGet(response *cachepb.GetResponse) Result {
 		Source:        response.Source,
 		Found:         found,
 		Expires:       response.TtlRemainingMs != nil,
+		Private:       response.IsPrivate,
 	}
 }
 

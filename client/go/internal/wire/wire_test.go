@@ -115,6 +115,7 @@ func TestAGetIsDecodedAsByTheGeneratedCode(t *testing.T) {
 	for _, get := range []*cachepb.GetResponse{
 		hit,
 		{Outcome: &cachepb.GetResponse_Value{Value: []byte{}}},
+		{Outcome: &cachepb.GetResponse_Value{Value: []byte("token")}, IsPrivate: true},
 		{Outcome: &cachepb.GetResponse_NotFound{NotFound: &cachepb.NotFound{}}},
 		{Outcome: &cachepb.GetResponse_NotCached{}},
 	} {

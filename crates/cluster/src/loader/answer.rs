@@ -100,6 +100,8 @@ pub struct SourceStatus {
     pub location: Option<Arc<str>>,
     /// How long the source has asked its callers to wait.
     pub retry_after: Option<Duration>,
+    /// True if the source meant its answer for one caller; see [`Metadata::is_private`].
+    pub is_private: bool,
 }
 
 impl SourceStatus {

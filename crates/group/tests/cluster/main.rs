@@ -44,6 +44,7 @@ mod peeks;
 mod peeks_many;
 mod pool;
 mod predictions;
+mod private;
 mod random;
 mod refresh;
 mod refresh_queue;

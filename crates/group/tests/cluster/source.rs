@@ -1,7 +1,7 @@
 //! The source of the groups: a counter for each key. It counts its loads, and tests can delay them or let them fail.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -14,7 +14,7 @@ use groupcache_group::metadata::Metadata;
 use groupcache_group::value::{Key, Outcome};
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::random::random_pause;
 
@@ -26,6 +26,8 @@ pub(crate) enum Response {
     Value,
     /// A value of this many bytes.
     LargeValue(usize),
+    /// A number from 1 up that no other load returns.
+    Token,
     NotFound,
     Failure,
     /// An answer about the key; see [`moved`].
@@ -66,8 +68,11 @@ pub(crate) struct Source {
     pub(crate) versioned: AtomicBool,
     loads: AtomicUsize,
     flaky_loads: AtomicUsize,
+    tokens: AtomicU64,
     hold_answers: watch::Sender<bool>,
     started: watch::Sender<usize>,
+    /// The time that every load takes.
+    pub(crate) delay: Mutex<Duration>,
     /// Whether every load takes a random time.
     pub(crate) random_delays: AtomicBool,
     /// Whether the value of a single load has its key as its tag.
@@ -94,8 +99,10 @@ impl Default for Source {
             versioned: AtomicBool::new(false),
             loads: AtomicUsize::new(0),
             flaky_loads: AtomicUsize::new(0),
+            tokens: AtomicU64::new(1),
             hold_answers: watch::Sender::new(false),
             started: watch::Sender::new(0),
+            delay: Mutex::default(),
             random_delays: AtomicBool::new(false),
             tags_with_key: AtomicBool::new(false),
             capacity: AtomicUsize::new(usize::MAX),
@@ -161,6 +168,10 @@ impl Source {
     }
 
     async fn wait_before_answer(&self) {
+        let delay = *self.delay.lock();
+        if !delay.is_zero() {
+            sleep(delay).await;
+        }
         if self.random_delays.load(Ordering::Relaxed) {
             random_pause().await;
         }
@@ -172,6 +183,9 @@ impl Source {
         let mut loaded = match response {
             Response::Value => Loaded::value(counter.to_le_bytes().to_vec()),
             Response::LargeValue(bytes) => Loaded::value(vec![0; bytes]),
+            Response::Token => {
+                Loaded::value(self.tokens.fetch_add(1, Ordering::SeqCst).to_le_bytes().to_vec())
+            }
             Response::NotFound => Loaded::not_found(),
             Response::Failure => return Err(unavailable()),
             Response::Moved => return Err(moved().error),
@@ -191,8 +205,16 @@ impl Source {
     }
 
     fn describe(&self, result: Result<Loaded, LoadError>) -> Result<SourceAnswer, SourceError> {
-        let loaded = result.map_err(|error| if error == moved().error { moved() } else { error.into() })?;
-        Ok(SourceAnswer::new(loaded, self.metadata.lock().clone()))
+        let metadata = self.metadata.lock().clone();
+        match result {
+            Ok(loaded) => Ok(SourceAnswer::new(loaded, metadata)),
+            Err(error) if error == moved().error => {
+                let mut moved = moved();
+                moved.status.is_private = metadata.is_private();
+                Err(moved)
+            }
+            Err(error) => Err(error.into()),
+        }
     }
 }
 

@@ -25,7 +25,7 @@ async fn start(zone_copies: bool, settings: Settings) -> Cluster {
     cluster
 }
 
-async fn assign_zones(cluster: &mut Cluster, zone_copies: bool) {
+pub(crate) async fn assign_zones(cluster: &mut Cluster, zone_copies: bool) {
     let mut members = cluster.members.clone();
     for (at, member) in members.iter_mut().enumerate() {
         member.zone = format!("z{}", at % 3);

@@ -68,8 +68,9 @@ impl Fetches {
         now: Instant,
     ) -> Result<JoinedFlight, GetError> {
         self.recent_requests.note(request.hash, now);
-        let joinable = serves && rules::may_join_fetch(request.purge_state.in_window);
-        let is_hot = serves && origin == Origin::Client && self.recent_requests.is_hot(request.hash, now);
+        let may_share = serves && !request.is_exclusive;
+        let joinable = may_share && rules::may_join_fetch(request.purge_state.in_window);
+        let is_hot = may_share && origin == Origin::Client && self.recent_requests.is_hot(request.hash, now);
         let coverage = self.coverage(request, state, is_hot, now);
         let is_zone_replica = state.is_zone_replica(&request.key);
         let policy = match coverage {
@@ -508,11 +509,13 @@ impl Fetches {
             self.give_up_grant(miss);
         }
         let memory = misses.iter().find_map(|miss| miss.request.memory.as_ref());
-        let requests = key_requests(&self.cache, misses.iter().map(|miss| miss.request.key.clone()), memory);
+        let mut requests =
+            key_requests(&self.cache, misses.iter().map(|miss| miss.request.key.clone()), memory);
         let state = self.cache.state.load_full();
         let mut loads = Vec::new();
         let mut waiters = Vec::with_capacity(misses.len());
-        for (request, fetch) in requests.iter().zip(&misses) {
+        for (request, fetch) in requests.iter_mut().zip(&misses) {
+            request.is_exclusive = fetch.request.is_exclusive;
             match self.loads.join_or_start_load(request, &state, Origin::Client, None) {
                 Ok((waiter, started)) => {
                     let time = CallTime::until(fetch.deadline().max(context.deadline));
@@ -524,16 +527,23 @@ impl Fetches {
             }
         }
         self.loads.spawn_loads(loads);
-        let ends = misses.into_iter().zip(waiters).map(async |(miss, waiter)| {
+        let ends = misses.into_iter().zip(waiters).map(async |(mut miss, waiter)| {
             let (waiter, time) = match waiter {
                 Ok(waiting) => waiting,
                 Err(error) => return finish_miss(&self.cache, miss, error.into()),
             };
             let late_join = waiter.late_join(miss.request.purge_state.checkpoint);
+            let joined = waiter.joined;
             let load = self.wait_for_load(waiter, time.deadline);
             let Some(outcome) = while_active([&miss.flight].into_iter(), load).await else { return };
             let is_outdated = late_join.is_some_and(|join| is_outdated(&self.cache, &join, &outcome));
-            let again = if is_outdated { Some(miss) } else { self.finish_fetch(miss, outcome, time) };
+            let is_for_another = joined && outcome.is_private();
+            miss.request.is_exclusive |= is_for_another;
+            let again = if is_outdated || is_for_another {
+                Some(miss)
+            } else {
+                self.finish_fetch(miss, outcome, time)
+            };
             self.fetch_again(Vec::from_iter(again), context);
         });
         join_all(ends).await;

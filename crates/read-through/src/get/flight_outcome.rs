@@ -12,6 +12,17 @@ pub(crate) enum FlightOutcome {
     NoGetter,
 }
 
+impl FlightOutcome {
+    /// True if the source meant it for one caller. That is the one who has started the flight.
+    pub(crate) fn is_private(&self) -> bool {
+        match self {
+            FlightOutcome::Answered(answer) => answer.metadata.is_private(),
+            FlightOutcome::Failed(failed) => failed.status.is_private,
+            FlightOutcome::NoGetter => false,
+        }
+    }
+}
+
 impl From<GetError> for FlightOutcome {
     fn from(error: GetError) -> Self {
         FlightOutcome::Failed(error.into())

@@ -121,7 +121,8 @@ impl Loads {
         let lookup_origin = state.lookup_origin(policy == JoinPolicy::Shared, now);
         // Even a node without a lease coalesces loads: a Get that joins a load before it is sent gets a result that is
         // newer than the Get itself.
-        let policy = if rules::joins_loads() { policy } else { JoinPolicy::Exclusive };
+        let policy =
+            if rules::joins_loads() && !request.is_exclusive { policy } else { JoinPolicy::Exclusive };
         let table =
             if rules::has_separate_tables() { &self.cache.load_flights } else { &self.cache.fetch_flights };
         join_or_start(&self.cache, table, request, policy, lookup_origin, older)
@@ -145,9 +146,10 @@ impl Loads {
     }
 
     async fn peek_and_load(self: Arc<Self>, misses: Vec<Miss>) {
+        // No node has a copy of a private answer.
+        let peeks = self.peeks.may_find_copies() && !misses.iter().any(|miss| miss.request.is_exclusive);
         // Boxed, so that the task of every load does not reserve space for a peek.
-        let misses =
-            if self.peeks.may_find_copies() { Box::pin(self.peeks.peek(misses)).await } else { misses };
+        let misses = if peeks { Box::pin(self.peeks.peek(misses)).await } else { misses };
         self.load(misses).await;
     }
 
@@ -377,6 +379,11 @@ impl Loads {
         let now = self.cache.leases.clock().now();
         self.cache.note_loaded(hash, now);
         let mut entry = Item { entry: conditions.entry(loaded, &settings, hash, now), metadata };
+        let is_private = entry.metadata.is_private();
+        if is_private {
+            // Whatever its TTL, neither the audit nor a near cache may use it.
+            entry.expires = Some(now);
+        }
         let forgettable = entry.outcome == Outcome::NotFound && settings.negative_ttl.is_none();
         let oversize = !self.cache.fits(entry.value_bytes());
         if oversize || entry.metadata.has_invalid_tags() {
@@ -395,6 +402,8 @@ impl Loads {
             Some(NotCached::NotServing)
         } else if !conditions.may_hold {
             Some(NotCached::NotOwner)
+        } else if is_private {
+            Some(NotCached::Private)
         } else if forgettable {
             Some(NotCached::NoSuchKey)
         } else if oversize {

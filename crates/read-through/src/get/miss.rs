@@ -40,6 +40,8 @@ pub(crate) struct KeyRequest {
     pub(crate) purge_state: PurgeState,
     /// Covers the keys of a GetMany until the last of their flights has ended. A single Get has the charge of its call.
     pub(crate) memory: Option<Arc<Reservation>>,
+    /// True once the key's answer was private. The Get then shares no flight, or such Gets would be answered in turn.
+    pub(crate) is_exclusive: bool,
 }
 
 /// A key whose load or fetch this node has started. End it with [`finish_miss`]: if it is dropped, the Gets that
@@ -108,7 +110,7 @@ pub(crate) fn key_requests(
 /// The same for one key.
 pub(crate) fn key_request(cache: &LocalCache, key: Key, now: Instant) -> KeyRequest {
     let hash = cache.hasher.hash_one(&key);
-    KeyRequest { purge_state: cache.purge_state(hash, now), hash, key, memory: None }
+    KeyRequest { purge_state: cache.purge_state(hash, now), hash, key, memory: None, is_exclusive: false }
 }
 
 /// Joins the key's flight or starts one. `older`: for a refresh, when the load of the current entry started; only a

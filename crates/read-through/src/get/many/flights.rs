@@ -42,6 +42,15 @@ pub(super) async fn load_or_fetch(
     for (_, missing) in batch.unanswered() {
         gets.cache.recorder.note(Event::Get, &missing.key, origin, now);
     }
+    share_flights(gets, batch, origin, deadline).await;
+    if batch.unanswered().next().is_some() && Instant::now() < deadline {
+        // Boxed, because few batches need it.
+        Box::pin(load_repeats(gets, batch, origin, deadline)).await;
+    }
+}
+
+/// Answers each key with one flight. A private result answers only the first occurrence of its key.
+async fn share_flights(gets: &Gets, batch: &mut BatchResults<'_>, origin: Origin, deadline: Instant) {
     let indexes = indexes_by_key(batch);
     let keys: Vec<Key> = indexes.iter().map(|of_key| batch.missing[of_key[0]].key.clone()).collect();
     let memory = reserve(gets, batch.bytes(), &keys, origin, deadline).await.map(Arc::new);
@@ -66,10 +75,45 @@ pub(super) async fn load_or_fetch(
     let results = batch.sizes.collect_results(flights, usize::MAX).await;
     for (of_key, result) in indexes.iter().zip(results) {
         let Some((result, end)) = result else { continue };
-        for repeated in &of_key[1..] {
-            batch.answer(*repeated, result.clone(), count_for_repeat(&result));
+        if !is_private(&result) {
+            for repeated in &of_key[1..] {
+                batch.answer(*repeated, result.clone(), count_for_repeat(&result));
+            }
         }
         batch.answer(of_key[0], result, end);
+    }
+}
+
+/// Gives each further occurrence of a private key a flight of its own. A client may have batched different callers.
+async fn load_repeats(gets: &Gets, batch: &mut BatchResults<'_>, origin: Origin, deadline: Instant) {
+    let indexes: Vec<usize> = batch.unanswered().map(|(index, _)| index).collect();
+    let keys: Vec<Key> = indexes.iter().map(|index| batch.missing[*index].key.clone()).collect();
+    let memory = reserve(gets, batch.bytes(), &keys, origin, deadline).await;
+    let has_memory = memory.is_some();
+    let mut flights = Vec::with_capacity(keys.len());
+    for (index, key) in indexes.iter().zip(keys) {
+        let flight = async move {
+            let pending = if has_memory {
+                gets.start_exclusive_flight(key, origin, deadline)
+            } else {
+                PendingGet::Rejected(key, Box::new(no_memory(&gets.cache, 1)))
+            };
+            gets.wait(pending, origin, deadline).await
+        };
+        flights.push((vec![batch.missing[*index].at], flight));
+    }
+    let results = batch.sizes.collect_results(flights, CONCURRENT_CALLS).await;
+    for (index, result) in indexes.into_iter().zip(results) {
+        if let Some((result, end)) = result {
+            batch.answer(index, result, end);
+        }
+    }
+}
+
+fn is_private(result: &GetResult) -> bool {
+    match result {
+        Ok(answer) => answer.metadata.is_private(),
+        Err(failed) => failed.status.is_private,
     }
 }
 

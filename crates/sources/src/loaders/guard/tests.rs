@@ -21,6 +21,7 @@ pub(crate) fn settings(max_in_flight: usize, max_queued: usize, max_attempts: u3
         kind: LoaderKind::Grpc { target: "x:1".into(), authority: None },
         tls: None,
         tag_headers: None,
+        sharing: None,
         credentials: Credentials::default(),
         timeout: Duration::from_secs(1),
         max_in_flight,

@@ -12,6 +12,7 @@ import com.google.protobuf.ByteString;
 import dev.groupcache.GroupcacheException.Kind;
 import dev.groupcache.ScriptedNodes.Read;
 import dev.groupcache.internal.Link;
+import groupcache.v1.Cache;
 import groupcache.v1.Lending.Invalidation;
 import groupcache.v1.Lending.LeaseRequest;
 import groupcache.v1.Lending.LeaseResponse;
@@ -19,6 +20,7 @@ import groupcache.v1.Lending.Loan;
 import groupcache.v1.Session;
 import groupcache.v1.Session.GetterRequest;
 import groupcache.v1.Session.SessionResponse;
+import io.grpc.Status.Code;
 import java.io.IOException;
 import java.util.ArrayList;
 import java.util.List;
@@ -151,6 +153,41 @@ class SessionTest {
         });
         late.forEach(call -> assertThat(resultOf(call)).hasValue("new"));
         assertThat(shared).hasSizeLessThan(late.size());
+    }
+
+    @Test
+    void aPrivateValueOrRedirectReachesOneRead() {
+        client.awaitReady(Calls.LIMIT);
+        for (boolean isRedirect : List.of(false, true)) {
+            List<CompletableFuture<String>> calls = new ArrayList<>();
+            for (int i = 0; i < 100; i++) {
+                calls.add(
+                        rows.getAsync("key").handle((value, error) -> error == null ? value.get() : error.toString()));
+            }
+            eventually().until(() -> {
+                for (Read read = nodes.reads.poll(); read != null; read = nodes.reads.poll()) {
+                    read.node().respond(privateAnswer(read, isRedirect));
+                }
+                return calls.stream().allMatch(CompletableFuture::isDone);
+            });
+            assertThat(calls.stream().map(Calls::resultOf)).doesNotHaveDuplicates();
+        }
+    }
+
+    private static SessionResponse.Builder privateAnswer(Read read, boolean isRedirect) {
+        String token = "token " + read.call().getId();
+        SessionResponse.Builder response = read.answerWith(token);
+        Cache.BatchAnswer.Builder answer = response.getAnswers(0).toBuilder();
+        if (isRedirect) {
+            answer.setFailure(Cache.Failure.newBuilder()
+                    .setCode(Code.FAILED_PRECONDITION.value())
+                    .setReason("LOADER_FAILED")
+                    .setMessage(token)
+                    .setSourceStatus(Cache.SourceStatus.newBuilder().setIsPrivate(true)));
+        } else {
+            answer.setGet(answer.getGet().toBuilder().setIsPrivate(true));
+        }
+        return response.setAnswers(0, answer);
     }
 
     @Test

@@ -28,6 +28,8 @@ public record Failure(Code code, String reason, String message, long retryAfterM
     public enum Stage {
         /** At a node, or on the way to it or back. */
         SENT,
+        /** At the source, with an answer about the key that is meant for one caller. */
+        PRIVATE,
         /** Before it left this process, or before the node started it. */
         UNSENT,
         /** With a stream that had worked, as when a proxy ends it. */
@@ -54,7 +56,8 @@ public record Failure(Code code, String reason, String message, long retryAfterM
 
     public static Failure of(Cache.Failure failure) {
         Code code = Status.fromCodeValue(failure.getCode()).getCode();
-        return new Failure(code, failure.getReason(), failure.getMessage(), failure.getRetryAfterMs(), Stage.SENT);
+        Stage stage = failure.getSourceStatus().getIsPrivate() ? Stage.PRIVATE : Stage.SENT;
+        return new Failure(code, failure.getReason(), failure.getMessage(), failure.getRetryAfterMs(), stage);
     }
 
     /** Whether the nodes are unreachable, not ready or too old. */

@@ -73,7 +73,10 @@ final class SharedReads {
     private void finish(Key key, Calls calls, List<Read> reads, Outcome outcome) {
         calls.sent--;
         List<Read> followers = reads.subList(1, reads.size());
-        if (!followers.isEmpty() && concernsOnly(reads.get(0), outcome)) {
+        if (outcome.isForOneCaller()) {
+            // Another shared call would again answer only one of them.
+            followers.stream().filter(follower -> !follower.isDone()).forEach(sender);
+        } else if (!followers.isEmpty() && concernsOnly(reads.get(0), outcome)) {
             calls.waiting.addAll(0, followers);
         } else {
             followers.forEach(follower -> follower.deliver(0, outcome));
