@@ -112,6 +112,11 @@ impl Access {
         self.token_check.as_ref().is_none_or(|check| check.is_open())
     }
 
+    /// Whether a header holds one of this cache's tokens. An open port also lets other credentials pass.
+    pub(crate) fn is_valid_token(&self, authorization: Authorization<'_>) -> bool {
+        self.token_check.as_ref().is_some_and(|check| check.is_valid_token(authorization))
+    }
+
     /// The calls that were served without a valid token; `None` if this node has no tokens.
     pub(crate) fn anonymous_calls(&self) -> Option<AnonymousCalls> {
         self.token_check.as_ref().map(|check| check.anonymous_calls())

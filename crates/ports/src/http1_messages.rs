@@ -86,6 +86,11 @@ impl<'a> PlainRequest<'a> {
         self.headers.iter().map(|header| header.name)
     }
 
+    /// The names and values of all its headers.
+    pub fn all_headers(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        self.headers.iter().map(|header| (header.name, header.value))
+    }
+
     /// The headers with one of these names, except for `Authorization`. Does not allocate in the common case that there
     /// are none.
     #[must_use]

@@ -104,6 +104,10 @@ impl TokenCheck {
         self.permissions.load().mode == Mode::Open
     }
 
+    pub(super) fn is_valid_token(&self, authorization: Authorization<'_>) -> bool {
+        authorization.token().is_some_and(|text| self.permissions.load().with_text(&text).is_some())
+    }
+
     pub(super) fn identify(&self, authorization: Authorization<'_>) -> Result<Option<Caller>, Denied> {
         let permissions = self.permissions.load();
         match authorization.token().and_then(|text| permissions.with_text(&text)) {

@@ -36,7 +36,7 @@ pub(super) struct UsualMiss {
 }
 
 impl UsualMiss {
-    /// Returns a small response, or the extensions from which the router sends a large one.
+    /// Returns a small response, or the extensions from which the router sends a large one or one with `Vary`.
     pub(super) async fn respond(self) -> MissOutcome {
         let answer = match Reader::open(self.calls.of(self.caller), &self.group) {
             Ok(reader) => {
@@ -48,7 +48,8 @@ impl UsualMiss {
             Ok(answer) => answer,
             Err(error) => return MissOutcome::Response(error_response_in_memory(&error)),
         };
-        if answer.entry.value_bytes() >= SMALL_BYTES {
+        // Only the router has all headers of the request.
+        if answer.entry.value_bytes() >= SMALL_BYTES || answer.metadata.vary().is_some() {
             let mut extensions = Extensions::new();
             extensions.insert(Read::Hit(answer));
             extensions.insert(self.timing);

@@ -90,5 +90,6 @@ mod tokens;
 mod unknown_groups;
 mod unread;
 mod updates;
+mod vary;
 mod virtual_time;
 mod zones;
