@@ -563,7 +563,7 @@ spec:
                     copies:
                       description: |-
                         Replication factor of an Owned key-value group (`loader: None`). With 2, entries survive the loss of one node
-                        and use twice the memory. Defaults to 1. Immutable.
+                        and use twice the memory. Required for a new group. In a stored one, unset means 1. Immutable.
                       format: int32
                       maximum: 2.0
                       minimum: 1.0
@@ -580,7 +580,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     eviction:
-                      description: What a key-value group does when it is full. Defaults to `Allowed`.
+                      description: What a key-value group does when it is full. Required for a new one. In a stored one, unset means `Allowed`.
                       enum:
                       - Allowed
                       - Forbidden
@@ -752,6 +752,17 @@ spec:
                   - fieldPath: .maxBytes
                     message: 'a key-value group must have maxBytes: only groups that can reload their entries share memory'
                     rule: 'has(self.maxBytes) || !(has(self.loader) ? self.loader == ''None'' : self.mode == ''Replicated'' && !has(self.loaderName))'
+                  - fieldPath: .loader
+                    message: 'a key-value group must state whether it may lose data: write eviction: Allowed and copies: 1 for a cache, or eviction: Forbidden and copies: 2 for sessions, counters and locks'
+                    optionalOldSelf: true
+                    rule: 'self.mode != ''Owned'' || !(has(self.loader) ? self.loader == ''None'' : self.mode == ''Replicated'' && !has(self.loaderName)) || (has(self.eviction) && has(self.copies)) || oldSelf.hasValue()'
+                  - fieldPath: .mode
+                    message: 'a Replicated group without a loader must state whether it may lose data: write eviction: Allowed for a cache, or eviction: Forbidden for sessions, counters and locks'
+                    optionalOldSelf: true
+                    rule: 'self.mode != ''Replicated'' || !(has(self.loader) ? self.loader == ''None'' : self.mode == ''Replicated'' && !has(self.loaderName)) || has(self.eviction) || oldSelf.hasValue()'
+                  - fieldPath: .eviction
+                    message: 'eviction: Forbidden must not be removed: to let the group evict entries, write eviction: Allowed'
+                    rule: has(self.eviction) || !has(oldSelf.eviction) || oldSelf.eviction != 'Forbidden'
                   - fieldPath: .copies
                     message: 'copies must be set only with mode: Owned and loader: None: other groups reload lost values or replicate them to every node'
                     rule: '!has(self.copies) || (has(self.loader) && self.loader == ''None'' && self.mode == ''Owned'')'
@@ -1064,6 +1075,13 @@ spec:
                       description: Loads values from a service with HTTP GET requests.
                       nullable: true
                       properties:
+                        sharing:
+                          description: Which responses of an HTTP loader callers share.
+                          enum:
+                          - ByHeaders
+                          - Always
+                          nullable: true
+                          type: string
                         tagHeaders:
                           description: |-
                             Response headers that hold tags, besides `Surrogate-Key` and `Cache-Tag`, for example `[X-Magento-Tags]`. Commas
@@ -1736,8 +1754,9 @@ spec:
                 properties:
                   databases:
                     description: |-
-                      Additional Redis databases that clients can select, with `SELECT 1` or a URL such as `redis://cache:6379/1`.
-                      Requires `group`, which is database 0. Changes are applied without a restart.
+                      Redis databases, whose keys have no group prefix. Clients start in database 0, and select another with
+                      `SELECT 1` or a URL such as `redis://cache:6379/1`. Either list database 0 or set `group`. Changes are applied
+                      without a restart.
                     items:
                       description: Maps a Redis database number to a group.
                       properties:
@@ -1750,13 +1769,13 @@ spec:
                           description: Database number that clients select.
                           format: int32
                           maximum: 255.0
-                          minimum: 1.0
+                          minimum: 0.0
                           type: integer
                       required:
                       - group
                       - number
                       type: object
-                    maxItems: 15
+                    maxItems: 16
                     type: array
                     x-kubernetes-list-map-keys:
                     - number
@@ -1764,7 +1783,8 @@ spec:
                   group:
                     description: |-
                       Default group, for keys without a group prefix. If unset and there is only one group, that group is used; with
-                      several, every key must be prefixed with its group, as in `users:ada`. Changes are applied without a restart.
+                      several, every key must be prefixed with its group, as in `users:ada`. A default key-value group refuses its own
+                      name as a prefix. Changes are applied without a restart.
                     maxLength: 63
                     minLength: 1
                     nullable: true
@@ -2774,8 +2794,11 @@ spec:
               message: redis.group must name an entry of groups
               rule: '!has(self.redis) || !has(self.redis.group) || self.groups.exists(g, g.name == self.redis.group)'
             - fieldPath: .redis
-              message: 'redis.databases[].group must name an entry of groups, and redis.group must be set: it is database 0'
-              rule: '!has(self.redis) || !has(self.redis.databases) || self.redis.databases.all(d, has(self.redis.group) && self.groups.exists(g, g.name == d.group))'
+              message: redis.databases[].group must name an entry of groups
+              rule: '!has(self.redis) || !has(self.redis.databases) || self.redis.databases.all(d, self.groups.exists(g, g.name == d.group))'
+            - fieldPath: .redis
+              message: either redis.databases must list database 0, or redis.group must be set, but not both
+              rule: '!has(self.redis) || !has(self.redis.databases) || size(self.redis.databases) == 0 || has(self.redis.group) != self.redis.databases.exists(d, d.number == 0)'
             - fieldPath: .changeFeeds
               message: changeFeeds[].database must name an entry of databases
               rule: '!has(self.changeFeeds) || self.changeFeeds.all(f, has(self.databases) && self.databases.exists(d, d.name == f.database))'
