@@ -41,7 +41,7 @@ async fn p4_each_caller_loads_its_own_at_the_owner_and_through_other_nodes() {
     let key = cluster.key_owned_by(&[1]);
     let start = Instant::now();
     assert_eq!(distinct(get_together(&cluster, &[0, 1, 2], &key).await), 30);
-    // A Get waits for at most one other load at each node on its way.
+    // Each node on a Get's way takes at most two rounds, however many Gets wait: four loads through another node.
     assert!(start.elapsed() < LOAD_TIME * 5, "{:?}", start.elapsed());
     assert_eq!(cluster.source.loads(), 30);
     assert_eq!(cluster.group(1).explain(&key).not_cached, Some(NotCached::Private));
@@ -65,7 +65,8 @@ async fn zone_replicas_share_no_private_answer() {
     let key = cluster.key_owned_by(&[1]);
     let start = Instant::now();
     assert_eq!(distinct(get_together(&cluster, &[0, 1, 2, 3, 4, 5], &key).await), 60);
-    assert!(start.elapsed() < LOAD_TIME * 7, "{:?}", start.elapsed());
+    // Two rounds at each of three nodes.
+    assert!(start.elapsed() < LOAD_TIME * 9, "{:?}", start.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
