@@ -42,6 +42,10 @@ pub struct GetResponse {
     /// to load the key. Release 0.3 does not set it.
     #[prost(bool, tag = "11")]
     pub needs_getter: bool,
+    /// True if the source meant the value for one caller. A client that merges Gets gives it to one of them, and sends a
+    /// call for each of the others. Releases up to 0.8 do not set it.
+    #[prost(bool, tag = "12")]
+    pub is_private: bool,
     #[prost(oneof = "get_response::Outcome", tags = "1, 2, 3, 10")]
     pub outcome: ::core::option::Option<get_response::Outcome>,
 }
@@ -152,6 +156,9 @@ pub struct SourceStatus {
     /// The Location of a redirect, as an absolute URL. Empty: none.
     #[prost(string, tag = "3")]
     pub location: ::prost::alloc::string::String,
+    /// As in GetResponse, for an answer about the key.
+    #[prost(bool, tag = "4")]
+    pub is_private: bool,
 }
 /// SetRequest stores one value.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -793,7 +800,7 @@ pub mod cache_service_client {
     /// * DEADLINE_EXCEEDED: the deadline has passed. The default and maximum deadline is 30 seconds.
     ///
     /// A status with the reason LOADER_FAILED comes from the source, whatever its code. The metadata of its ErrorInfo has
-    /// the fields of SourceStatus that are set: `about_key` ("true"), `http_status` and `location`.
+    /// the fields of SourceStatus that are set: `about_key` and `is_private` ("true"), `http_status` and `location`.
     ///
     /// A write that fails without a reason, or with PARTIAL or DEADLINE, may have been applied. If it was sent again, it could
     /// undo a later write; see Attempt.
@@ -1266,7 +1273,7 @@ pub mod cache_service_server {
     /// * DEADLINE_EXCEEDED: the deadline has passed. The default and maximum deadline is 30 seconds.
     ///
     /// A status with the reason LOADER_FAILED comes from the source, whatever its code. The metadata of its ErrorInfo has
-    /// the fields of SourceStatus that are set: `about_key` ("true"), `http_status` and `location`.
+    /// the fields of SourceStatus that are set: `about_key` and `is_private` ("true"), `http_status` and `location`.
     ///
     /// A write that fails without a reason, or with PARTIAL or DEADLINE, may have been applied. If it was sent again, it could
     /// undo a later write; see Attempt.

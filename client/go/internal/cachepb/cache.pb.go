@@ -299,7 +299,10 @@ type GetResponse struct {
 	HttpStatus uint32 `protobuf:"varint,9,opt,name=http_status,json=httpStatus,proto3" json:"http_status,omitempty"`
 	// True if not_found only means that the key is not cached: the group has the Caller loader, and no caller has offered
 	// to load the key. Release 0.3 does not set it.
-	NeedsGetter   bool `protobuf:"varint,11,opt,name=needs_getter,json=needsGetter,proto3" json:"needs_getter,omitempty"`
+	NeedsGetter bool `protobuf:"varint,11,opt,name=needs_getter,json=needsGetter,proto3" json:"needs_getter,omitempty"`
+	// True if the source meant the value for one caller. A client that merges Gets gives it to one of them, and sends a
+	// call for each of the others. Releases up to 0.8 do not set it.
+	IsPrivate     bool `protobuf:"varint,12,opt,name=is_private,json=isPrivate,proto3" json:"is_private,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -422,6 +425,13 @@ func (x *GetResponse) GetHttpStatus() uint32 {
 func (x *GetResponse) GetNeedsGetter() bool {
 	if x != nil {
 		return x.NeedsGetter
+	}
+	return false
+}
+
+func (x *GetResponse) GetIsPrivate() bool {
+	if x != nil {
+		return x.IsPrivate
 	}
 	return false
 }
@@ -882,7 +892,9 @@ type SourceStatus struct {
 	// The status of an HTTP source. 0: none.
 	HttpStatus uint32 `protobuf:"varint,2,opt,name=http_status,json=httpStatus,proto3" json:"http_status,omitempty"`
 	// The Location of a redirect, as an absolute URL. Empty: none.
-	Location      string `protobuf:"bytes,3,opt,name=location,proto3" json:"location,omitempty"`
+	Location string `protobuf:"bytes,3,opt,name=location,proto3" json:"location,omitempty"`
+	// As in GetResponse, for an answer about the key.
+	IsPrivate     bool `protobuf:"varint,4,opt,name=is_private,json=isPrivate,proto3" json:"is_private,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -936,6 +948,13 @@ func (x *SourceStatus) GetLocation() string {
 		return x.Location
 	}
 	return ""
+}
+
+func (x *SourceStatus) GetIsPrivate() bool {
+	if x != nil {
+		return x.IsPrivate
+	}
+	return false
 }
 
 // SetRequest stores one value.
@@ -3369,7 +3388,7 @@ const file_groupcache_goclient_cache_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12*\n" +
 	"\x11fill_token_wanted\x18\x03 \x01(\bR\x0ffillTokenWanted\x12$\n" +
-	"\x0eonly_if_cached\x18\x04 \x01(\bR\fonlyIfCached\"\xa6\x04\n" +
+	"\x0eonly_if_cached\x18\x04 \x01(\bR\fonlyIfCached\"\xc5\x04\n" +
 	"\vGetResponse\x12\x16\n" +
 	"\x05value\x18\x01 \x01(\fH\x00R\x05value\x12<\n" +
 	"\tnot_found\x18\x02 \x01(\v2\x1d.groupcache.goclient.NotFoundH\x00R\bnotFound\x12?\n" +
@@ -3385,7 +3404,9 @@ const file_groupcache_goclient_cache_proto_rawDesc = "" +
 	"\fcontent_type\x18\b \x01(\tR\vcontentType\x12\x1f\n" +
 	"\vhttp_status\x18\t \x01(\rR\n" +
 	"httpStatus\x12!\n" +
-	"\fneeds_getter\x18\v \x01(\bR\vneedsGetterB\t\n" +
+	"\fneeds_getter\x18\v \x01(\bR\vneedsGetter\x12\x1d\n" +
+	"\n" +
+	"is_private\x18\f \x01(\bR\tisPrivateB\t\n" +
 	"\aoutcomeB\x13\n" +
 	"\x11_ttl_remaining_msB\x11\n" +
 	"\x0f_source_version\"\n" +
@@ -3414,12 +3435,14 @@ const file_groupcache_goclient_cache_proto_rawDesc = "" +
 	"\rsource_status\x18\x04 \x01(\v2!.groupcache.goclient.SourceStatusR\fsourceStatus\x12)\n" +
 	"\x0eretry_after_ms\x18\x05 \x01(\x04H\x00R\fretryAfterMs\x88\x01\x01\x12<\n" +
 	"\apartial\x18\x06 \x01(\v2\".groupcache.goclient.PartialDetailR\apartialB\x11\n" +
-	"\x0f_retry_after_ms\"h\n" +
+	"\x0f_retry_after_ms\"\x87\x01\n" +
 	"\fSourceStatus\x12\x1b\n" +
 	"\tabout_key\x18\x01 \x01(\bR\baboutKey\x12\x1f\n" +
 	"\vhttp_status\x18\x02 \x01(\rR\n" +
 	"httpStatus\x12\x1a\n" +
-	"\blocation\x18\x03 \x01(\tR\blocation\"\x9f\x02\n" +
+	"\blocation\x18\x03 \x01(\tR\blocation\x12\x1d\n" +
+	"\n" +
+	"is_private\x18\x04 \x01(\bR\tisPrivate\"\x9f\x02\n" +
 	"\n" +
 	"SetRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x10\n" +
