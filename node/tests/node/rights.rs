@@ -325,6 +325,8 @@ async fn check_redis_commands(fixture: &mut Fixture) {
         let reply = reply(&mut other, command).await;
         assert!(reply.contains("does not allow") && !reply.contains(SECRET), "{command}: {reply}");
     }
+    fixture.settings["redis"] = Value::Null;
+    fixture.apply().await;
 }
 
 async fn check_batch_notices(fixture: &mut Fixture) {
@@ -348,7 +350,6 @@ async fn check_batch_notices(fixture: &mut Fixture) {
 /// Compares every byte that the outsiders receive, so that any further push message fails the test.
 async fn check_invalidations(fixture: &mut Fixture) {
     fixture.settings["goPeers"] = Value::Null;
-    fixture.settings["redis"] = Value::Null;
     fixture.set_revoked(false).await;
     let tracking = async |token, mode| {
         let mut client = fixture.redis(token).await;
