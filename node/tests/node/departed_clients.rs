@@ -163,10 +163,12 @@ async fn a_set_that_waits_for_memory_is_stored_only_if_its_client_stays() {
     let node = &cluster.nodes[0];
     let large = "v".repeat(8_000_000);
     for (key, leaves, reply) in [("a", true, "-ERR outcome unknown"), ("b", false, "+OK")] {
-        let mut holder = Client::connect(&cluster, 0).await;
+        let mut holders = [Client::connect(&cluster, 0).await, Client::connect(&cluster, 0).await];
         let incomplete = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$8388608\r\n{large}");
-        holder.0.write_all(incomplete.as_bytes()).await.unwrap();
-        while metric(node, "groupcache_incoming_bytes").await < 7 << 20 {
+        for holder in &mut holders {
+            holder.0.write_all(incomplete.as_bytes()).await.unwrap();
+        }
+        while metric(node, "groupcache_incoming_bytes").await < 15 << 20 {
             tokio::task::yield_now().await;
         }
         let mut client = Client::connect(&cluster, 0).await;
@@ -179,7 +181,7 @@ async fn a_set_that_waits_for_memory_is_stored_only_if_its_client_stays() {
         let release = async {
             // The client's timeout.
             sleep(Duration::from_millis(500)).await;
-            drop(holder);
+            drop(holders);
         };
         join(send, release).await;
         client.expect(reply).await;

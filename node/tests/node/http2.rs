@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, to_bytes};
+use axum::extract::Request;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
@@ -18,6 +19,7 @@ use groupcache_memory::working_memory::WorkingMemory;
 use groupcache_ports::accepting::{Accepted, Acceptor, Opening};
 use groupcache_ports::outgoing::Outgoing;
 use groupcache_ports::serving::Endpoints;
+use groupcache_ports::serving::departure::Departure;
 use groupcache_proto::cache::get_response::Outcome;
 use groupcache_proto::cache::{GetRequest, GetResponse};
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -435,13 +437,14 @@ async fn calls_that_are_canceled_together_do_not_end_the_connection_but_a_flood_
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_the_writes_that_are_canceled_while_they_wait_only_removals_run() {
+async fn of_the_writes_that_are_canceled_while_they_wait_only_removals_and_invalidations_run() {
     const WAIT: Duration = Duration::from_secs(1);
-    for method in ["Remove", "RemoveMany", "RemoveMatching", "Flush", "Set"] {
+    for method in ["Remove", "RemoveMany", "RemoveMatching", "Flush", "Set", "Update"] {
         let (sender, mut received) = mpsc::channel(1);
-        let router = Router::new().fallback(move |body: Body| async move {
-            sleep(WAIT).await;
-            sender.try_send(to_bytes(body, LARGE_BUFFER).await.unwrap()).unwrap();
+        let router = Router::new().fallback(move |request: Request| async move {
+            let departure = Departure::of(request.extensions());
+            let has_left = departure.until(pin!(sleep(WAIT))).await.is_none();
+            sender.try_send((to_bytes(request.into_body(), LARGE_BUFFER).await.unwrap(), has_left)).unwrap();
         });
         let endpoints = Endpoints { router, ..endpoints_with(&["k"]).await };
         let mut client = Client::connect(endpoints, LARGE_BUFFER, 65_535).await;
@@ -449,7 +452,7 @@ async fn of_the_writes_that_are_canceled_while_they_wait_only_removals_run() {
         sleep(WAIT / 2).await;
         client.send(&frame(RST_STREAM, 0, 1, &CANCEL)).await;
         sleep(WAIT).await;
-        let expected = (method != "Set").then(|| Bytes::from(message("k")));
+        let expected = (method != "Update").then(|| (Bytes::from(message("k")), method == "Set"));
         assert_eq!(received.try_recv().ok(), expected, "{method}");
     }
 }

@@ -101,7 +101,10 @@ async fn a_write_is_dropped_if_its_client_gives_up_but_not_if_the_input_ends_wit
         }
         source.release_slow_loads(1);
         assert_eq!(client.read_to_end().await.ends_with("+OK\r\n"), !gives_up);
+        // A SET that is dropped still invalidates, so the key is loaded again.
+        source.release_slow_loads(usize::from(gives_up));
         Client::connect(&cluster, 0).await.call(&format!("GET {key}"), value).await;
+        source.wait_for_slow_loads(u32::from(gives_up)).await;
     }
 }
 
