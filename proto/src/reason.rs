@@ -73,7 +73,7 @@ reasons! {
     NotANumber = "NOT_A_NUMBER",
     /// The owner of the key can never store the value of a Set.
     CannotSet = "CANNOT_SET",
-    /// The cluster has nodes of an older release, or Go processes, which do not support the call.
+    /// The cluster has Go processes, which do not support the call.
     Unsupported = "UNSUPPORTED",
     /// The memory budget for requests is exhausted.
     NoRoom = "NO_ROOM",

@@ -54,7 +54,7 @@ pub struct Served {
     pub keep: bool,
     /// What the source says about the entry.
     pub metadata: Metadata,
-    /// True if the entry came from a cache, on this node or another. Owners of older releases do not report their hits.
+    /// True if the entry came from a cache, on this node or another.
     pub is_hit: bool,
     /// True if "no such key" only means that the key is not cached, and that no caller has loaded it.
     pub lacks_getter: bool,

@@ -33,7 +33,7 @@ pub struct PlacementId(pub u64);
 /// Which keys a node may have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Restriction {
-    /// Any key. This is also the state of an older release.
+    /// Any key.
     #[default]
     None,
     /// Only those for which it is a replica in this placement, or has a grant (D2).

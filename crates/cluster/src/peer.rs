@@ -84,7 +84,7 @@ requests! {
     ReleaseLease(Resume) -> (), "purge";
     /// Stores a value that a client Set at the key's owner. False if a later Remove or Set has won.
     Store(StoreRequest) -> bool, "store";
-    /// A key's entry in the receiver's main cache, if it has one and may serve it. Older releases return only values.
+    /// A key's entry in the receiver's main cache, if it has one and may serve it.
     Peek(PeekRequest) -> Option<Item>, "peek";
     /// The values of several keys in the receiver's main cache, in their order. If not all fit into one answer, there
     /// are fewer entries than keys, but at least one, and the sender asks again for the rest.

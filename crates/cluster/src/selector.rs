@@ -75,9 +75,6 @@ pub enum RemoveMatchingError {
     /// The group has no loader.
     #[error("{0} is a key-value group; only read-through groups support tags and removal by prefix")]
     KeyValueGroup(Arc<str>),
-    /// Never returned: all releases that can share a cluster with this one know tags and prefixes.
-    #[error("an older release, which cannot remove by tag or prefix, runs on {}; finish the upgrade, or use Flush", .0.join(", "))]
-    OlderNodes(Vec<String>),
     /// Go processes own some of the keys.
     #[error("the ring has Go processes, which cannot remove by tag or prefix; remove keys by name")]
     GoProcesses,

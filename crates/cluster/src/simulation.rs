@@ -139,7 +139,7 @@ pub enum Rule {
     AwaitBeforeRelease,
     /// N8: a process assumes that its predecessor's leases are still valid.
     AwaitPredecessor,
-    /// A client that asks for a resumable lease gets one. Without this, it gets the lease of a client of 0.3.
+    /// A client that asks for a resumable lease gets one. Without this, it gets one that ends with its stream.
     ResumableLeases,
     /// N10: a resumable lease gets its invalidations after it has expired.
     InvalidateExpired,

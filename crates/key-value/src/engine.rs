@@ -575,7 +575,6 @@ impl Engine {
         let node = &self.node;
         let Some(placement) = node.replica.confirmed_placement() else {
             return Some(match node.local.progress() {
-                _ if node.local.sees_too_old_members() => Obstacle::TooOld.waiting_for(),
                 _ if !node.leases.serves_now() => Obstacle::NoLease.waiting_for(),
                 Progress::Stuck(obstacle) => obstacle.waiting_for(),
                 Progress::Changing | Progress::Settled => "the other nodes",

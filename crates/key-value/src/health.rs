@@ -48,8 +48,6 @@ pub struct Replication {
     pub missing_replicas: usize,
     /// True while entries are copied to their new nodes.
     pub is_migrating: bool,
-    /// Always false: nodes without ordered eviction cannot be members.
-    pub has_older_members: bool,
     /// This node's part if all backups are in other failure domains, in percent of an even part. `None` if it is not a
     /// replica.
     pub share_percent: Option<u32>,
@@ -102,7 +100,6 @@ fn replication(placement: &Placement, settings: &Settings) -> Replication {
         redundancy,
         missing_replicas,
         is_migrating: !layout.target.is_empty(),
-        has_older_members: false,
         share_percent: placement
             .me
             .and_then(|me| share_percent(layout, &layout.participants[me].name, settings)),

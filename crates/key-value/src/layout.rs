@@ -67,19 +67,9 @@ pub(crate) struct Layout {
     pub(crate) current: Vec<Slot>,
     /// The nodes to which they are being copied; empty if there is no migration.
     pub(crate) target: Vec<Slot>,
-    #[serde(skip)]
-    pub(crate) protocol: Protocol,
+    /// It is encoded in the trailer of the message.
     #[serde(skip)]
     pub(crate) shortage: Option<Shortage>,
-}
-
-/// The messages and rules that all nodes of a layout know.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Protocol {
-    /// Those of a layout that has arrived without a trailer. This release does not install it.
-    #[default]
-    V1,
-    V2,
 }
 
 /// Why a layout keeps slots vacant: the other nodes have no memory for the missing copies.
@@ -126,7 +116,6 @@ impl Layout {
         Layout {
             epoch,
             generation: epoch,
-            protocol: Protocol::V2,
             current: vec![Slot { name: name.clone(), ..Slot::default() }],
             participants: vec![Participant { name, instance, address: String::new(), listens: true }],
             ..Layout::default()

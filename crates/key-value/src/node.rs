@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use groupcache_cluster::activity::Activity;
 use groupcache_cluster::expiry::after;
-use groupcache_cluster::failure::{NodeFailure, RemoveError};
 use groupcache_cluster::hot::RecentKeys;
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::named::GroupName;
@@ -19,7 +18,6 @@ use tokio::time::{Instant, timeout};
 
 use crate::layout::Epoch;
 use crate::layout::local_status::LocalStatus;
-use crate::layout::obstacle::Obstacle;
 use crate::program::Interpreter;
 use crate::replica::Replica;
 use crate::replica::active_layout::ActiveLayout;
@@ -64,8 +62,6 @@ pub(crate) enum SendError {
     /// Another process or an incompatible node has answered.
     Refused,
     UnknownGroup,
-    /// The node runs release 0.1, which lacks this protocol.
-    Unsupported,
 }
 
 impl Node {
@@ -134,7 +130,6 @@ impl Node {
         match self.peers.ask(to, call).await.map(|reply| reply.answer) {
             Ok(KeyValueAnswer::Body(body)) => decode(&body).ok_or(SendError::Lost),
             Ok(KeyValueAnswer::UnknownGroup) => Err(SendError::UnknownGroup),
-            Ok(KeyValueAnswer::Unsupported) => Err(SendError::Unsupported),
             Ok(KeyValueAnswer::NotConnected) => Err(SendError::NotConnected),
             Ok(KeyValueAnswer::NotRunning) => Err(SendError::NotRunning),
             Err(PeerError::Refused(_)) => Err(SendError::Refused),
@@ -164,7 +159,7 @@ impl Node {
     /// False if a caller is better served by another node than by waiting for this one.
     pub(crate) fn is_worth_waiting(&self) -> bool {
         let reaches_majority = self.has_lease() || self.replica.is_confirmed();
-        reaches_majority && !self.is_excluded() && !self.local.sees_too_old_members()
+        reaches_majority && !self.is_excluded()
     }
 
     /// True if the layout leaves this node out, because it cannot reach one that the others have kept (L6).
@@ -175,14 +170,6 @@ impl Node {
         }
         let routes = self.router.routes();
         routes.members.iter().any(|member| routes.unreachable.contains(&member.name))
-    }
-
-    /// The error of a write that is not [worth waiting](Node::is_worth_waiting) for.
-    pub(crate) fn not_ready_error(&self) -> RemoveError {
-        let last_poll = self.local.last_poll();
-        let Some(member) = last_poll.too_old.first() else { return RemoveError::NotReady };
-        let reason = format!("nothing was changed; waiting for {}", Obstacle::TooOld.waiting_for());
-        RemoveError::Partial(vec![NodeFailure { node: member.clone(), reason }])
     }
 
     /// Waits for `changed`, for a lease under a new membership, or for a short time.

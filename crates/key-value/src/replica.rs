@@ -125,7 +125,7 @@ impl Replica {
         let now = self.now();
         state.agreement.note_lease(covered_until);
         Status {
-            memory: Some(self.memory_status(&state)),
+            memory: self.memory_status(&state),
             has_transferred: state.has_transferred,
             is_drained: state.log.as_ref().is_none_or(Log::is_drained),
             entries: self.table.contents().caches.main.entries(),

@@ -54,7 +54,7 @@ pub(crate) async fn answer(node: &Node, asker: &str, request: Request, deadline:
             let status = Box::pin(participant::prepared(node, preparation)).await;
             Response::Status(Box::new(status))
         }
-        Request::Install(layout) => yes_if(participant::install(node, layout)),
+        Request::Install(layout) => yes_if(node.replica.install(layout)),
         Request::Wake => {
             node.local.request_poll();
             Response::Yes

@@ -41,10 +41,6 @@ mod roles;
 
 pub use crate::wire::MAX_KEYS;
 
-/// The answer to a request that only an unsupported release sends.
-pub(crate) const TOO_OLD: &str =
-    "the caller's release is too old for this node: upgrade one release at a time";
-
 /// How long this node may spend fetching the caller's newer snapshot before it responds using its own.
 const CATCH_UP: Duration = Duration::from_millis(500);
 
@@ -273,13 +269,6 @@ impl ClusterService for ClusterServer {
         self.respond_with_values(request).await
     }
 
-    async fn purge(
-        &self,
-        request: Request<wire::PurgeRequest>,
-    ) -> Result<Response<wire::PurgeResponse>, Status> {
-        self.respond(request).await.map(|answer| Response::new(self.with_boot(answer)))
-    }
-
     async fn announce(
         &self,
         request: Request<wire::AnnounceRequest>,
@@ -347,20 +336,6 @@ impl ClusterService for ClusterServer {
             groups,
             serves_copies: self.groups.leases().serves_now(),
         }))
-    }
-
-    async fn store(
-        &self,
-        request: Request<wire::StoreRequest>,
-    ) -> Result<Response<wire::StoreResponse>, Status> {
-        self.respond(request).await.map(Response::new)
-    }
-
-    async fn beat(
-        &self,
-        request: Request<wire::BeatRequest>,
-    ) -> Result<Response<wire::BeatResponse>, Status> {
-        self.respond(request).await.map(Response::new)
     }
 
     async fn bar(&self, request: Request<wire::BarRequest>) -> Result<Response<wire::BarResponse>, Status> {

@@ -36,7 +36,7 @@ use crate::wire::pages::progress_to_wire;
 
 mod processes;
 
-/// What this release supports.
+/// Without these, the operator of release 0.8 skips its check that entries fit.
 const FEATURES: [Feature; 3] = [Feature::CallerLoads, Feature::Lending, Feature::OrderedEviction];
 
 /// Timeout for fetching a snapshot from peers.

@@ -25,8 +25,6 @@ pub(crate) enum ListAnswer {
     Report(ListReport),
     /// No process with a static list listens at its address.
     NotRunning,
-    /// Its release does not compare lists.
-    Unsupported,
     /// It may be paused or cut off.
     Silent,
 }
@@ -103,8 +101,6 @@ impl MemberLists {
         self.update(|known, now| match answer.unwrap_or(ListAnswer::Silent) {
             ListAnswer::Report(report) if report.node == node.name => known.note_report(&report, now),
             ListAnswer::Report(_) | ListAnswer::NotRunning => known.note_stopped(&node.name, now),
-            // Otherwise every restart of an upgrade would delay Removes.
-            ListAnswer::Unsupported => known.note_complete(now),
             ListAnswer::Silent => {}
         });
     }

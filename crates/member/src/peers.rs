@@ -4,9 +4,7 @@
 //! during a slow fetch, and one that sends nothing is treated as unreachable.
 
 use std::borrow::Cow;
-use std::future::ready;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -190,9 +188,6 @@ impl PeerClient {
                 }
                 reply
             }),
-            Request::FetchCached(_) if to.link.lacks_fetch_cached.load(Ordering::Relaxed) => {
-                Box::pin(ready(Ok(cached::no_hits())))
-            }
             Request::KeyValue(request) => Box::pin(async move {
                 let reply = key_value::send(&to, &request).await;
                 match &reply {

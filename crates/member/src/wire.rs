@@ -120,10 +120,7 @@ macro_rules! methods {
 }
 
 methods! {
-    purge(wire::PurgeRequest);
-    store(wire::StoreRequest);
     peek(wire::PeekRequest);
-    beat(wire::BeatRequest);
     bar(wire::BarRequest);
     peek_many(wire::PeekManyRequest);
 }

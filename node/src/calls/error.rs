@@ -228,9 +228,7 @@ impl From<RemoveMatchingError> for CallError {
     fn from(error: RemoveMatchingError) -> Self {
         match error {
             RemoveMatchingError::Remove(error) => error.into(),
-            RemoveMatchingError::OlderNodes(_) | RemoveMatchingError::GoProcesses => {
-                CallError::Unsupported(error)
-            }
+            RemoveMatchingError::GoProcesses => CallError::Unsupported(error),
             _ => CallError::Invalid(error.to_string()),
         }
     }

@@ -127,7 +127,7 @@ async fn no_key_value_group_starts_beside_another_list_with_a_majority() {
     timeout(Duration::from_secs(30), waits).await.expect("the group has started");
 }
 
-/// Fails if nodes call a member of an earlier release at the address that it announces, which is 0.0.0.0.
+/// Fails if nodes call a member at the address that it advertises, although that is 0.0.0.0.
 #[tokio::test]
 async fn a_member_that_announces_0_0_0_0_is_called_at_its_listed_address() {
     let source = Source::start().await;

@@ -4,15 +4,14 @@ use std::time::Duration;
 
 use groupcache_launcher::ports::free_port;
 use groupcache_node::node::Node;
-use groupcache_proto::cluster::{Caller, PurgeRequest};
 use groupcache_ring::{Member, Version};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::fixed::{fixed_snapshot, start_fixed};
+use crate::streams::{long_idle_timeout, peers_of, purge_request};
 use crate::support::{
-    Cluster, Source, apply, client, cluster_client, config, metric, remove, snapshot, start, users, value,
-    wait_until_serving,
+    Cluster, Source, apply, client, config, metric, remove, snapshot, start, users, value, wait_until_serving,
 };
 
 /// Waits until the node reports that another process has its name.
@@ -54,12 +53,10 @@ async fn a_replacement_gets_no_calls_until_the_previous_process_has_ended() {
     let [a, b, c] = &cluster.nodes[..] else { panic!("three nodes") };
     check_remove(&source, &key, a, &[a, b, c, &second]).await;
     client(&second).await.remove(remove(&key)).await.unwrap_err();
-    // A process of an earlier release does not give way by itself. If it does not say which process it is, only its
-    // name counts.
+    // A process may call before it has given way. If it does not say which process it is, only its name counts.
     for (boot, is_accepted) in [(second.membership().me().boot, false), (0, true)] {
-        let caller = Some(Caller { node: "b".into(), boot, ..Caller::default() });
-        let purge = PurgeRequest { caller, group: "users".into(), whole_group: true, ..Default::default() };
-        assert_eq!(cluster_client(a).purge(purge).await.is_ok(), is_accepted);
+        let caller = peers_of("b", boot, long_idle_timeout());
+        assert_eq!(caller.ask(&cluster.members()[0], purge_request(&key)).await.is_ok(), is_accepted);
     }
 
     cluster.nodes.remove(1).kill().await;

@@ -37,10 +37,15 @@ const LARGE: usize = 512 << 10;
 
 /// Calls other nodes on behalf of a node `x`.
 pub(crate) fn peers(idle_timeout: IdleTimeout) -> Arc<dyn Peers> {
+    peers_of("x", 1, idle_timeout)
+}
+
+/// Calls other nodes on behalf of this process.
+pub(crate) fn peers_of(node: &str, boot: u64, idle_timeout: IdleTimeout) -> Arc<dyn Peers> {
     let (versions, _) = mpsc::channel(1);
     Arc::new(PeerClient::new(
-        "x".into(),
-        1,
+        node.into(),
+        boot,
         Dialer::tcp(),
         idle_timeout,
         versions,

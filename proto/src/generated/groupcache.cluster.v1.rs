@@ -669,8 +669,7 @@ pub struct FetchManyRequest {
     pub mark: bool,
     #[prost(bool, tag = "6")]
     pub forward: bool,
-    /// Larger cached values are only announced, so that the caller can reserve their memory first. 0: none are. Releases
-    /// before 0.8 ignore it.
+    /// Larger cached values are only announced, so that the caller can reserve their memory first. 0: none are.
     #[prost(uint32, tag = "7")]
     pub max_value_bytes: u32,
 }
@@ -686,7 +685,6 @@ pub struct FetchManyResponse {
     pub answers: ::prost::alloc::vec::Vec<FetchResponse>,
 }
 /// FetchCachedRequest asks for those of several keys that are hits. The receiver responds at once, and loads nothing.
-/// Releases before 0.8 respond with the failure UNIMPLEMENTED.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchCachedRequest {
     #[prost(message, optional, tag = "1")]
@@ -734,7 +732,7 @@ pub struct Entry {
     /// Absent: none.
     #[prost(message, optional, boxed, tag = "5")]
     pub metadata: ::core::option::Option<::prost::alloc::boxed::Box<Metadata>>,
-    /// True if Metadata.tags is complete. Otherwise, as from an older release, the purge of any tag drops the entry.
+    /// True if Metadata.tags is complete. Otherwise, as from a Go process, the purge of any tag drops the entry.
     #[prost(bool, tag = "6")]
     pub tags_known: bool,
 }
@@ -804,8 +802,9 @@ pub struct PeekResponse {
     #[prost(message, optional, boxed, tag = "3")]
     pub not_found: ::core::option::Option<::prost::alloc::boxed::Box<NotFound>>,
 }
-/// PurgeRequest deletes entries. During the purge window that follows, the receiver does not cache values for these keys
-/// that come from other nodes, because they may predate the purge.
+/// PurgeRequest deletes keys, or all keys of a group, from the receiver's cache. A Remove, Set or Flush sends it to all
+/// nodes, or to the replicas of its keys, on peer streams. During the purge window that follows, the receiver does not
+/// cache values for these keys that come from other nodes, because they may predate the purge.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PurgeRequest {
     #[prost(message, optional, tag = "1")]
@@ -832,14 +831,12 @@ pub struct PurgeRequest {
     /// Values with a lower source version are no longer cached. Absent: no version.
     #[prost(uint64, optional, tag = "8")]
     pub source_version: ::core::option::Option<u64>,
-    /// For a key-value group: the write to apply instead of a purge.
-    #[prost(message, optional, tag = "9")]
-    pub change: ::core::option::Option<Change>,
-    /// True if the purge is part of a Set, so that a StoreRequest may follow. Absent: unspecified.
+    /// True if the purge is part of a Set, so that a StoreRequest may follow. Always send it: without it, release
+    /// 0.8 assumes so for a single key.
     #[prost(bool, optional, tag = "10")]
     pub store_follows: ::core::option::Option<bool>,
     /// Instead of `keys`: purge the entries that have one of these tags, or whose keys start with one of these prefixes.
-    /// At most 1,024 together. See PurgeResponse.knows_tags.
+    /// At most 1,024 together.
     #[prost(string, repeated, tag = "11")]
     pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bytes = "bytes", repeated, tag = "12")]
@@ -866,70 +863,6 @@ pub struct ClientLease {
     #[prost(uint64, tag = "2")]
     pub attempt: u64,
 }
-/// Change is one phase of a write (Set, Remove or Flush) to a key-value group.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Change {
-    /// The version of the write. Of two writes to a key, the higher version wins on every node.
-    #[prost(uint64, tag = "1")]
-    pub number: u64,
-    /// The highest version that the caller knew while this was its latest write to the keys. 0: unspecified.
-    #[prost(uint64, tag = "5")]
-    pub as_of: u64,
-    /// For atomic writes only: the state that the result was computed from.
-    #[prost(message, optional, tag = "6")]
-    pub basis: ::core::option::Option<Basis>,
-    /// True if another node has applied this write. That node rejects atomic writes that do not include it, so the
-    /// receiver ignores their announcements. Absent: true for the `stored` phase.
-    #[prost(bool, optional, tag = "8")]
-    pub prevails: ::core::option::Option<bool>,
-    #[prost(oneof = "change::Step", tags = "2, 3, 4, 7")]
-    pub step: ::core::option::Option<change::Step>,
-}
-/// Nested message and enum types in `Change`.
-pub mod change {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Step {
-        /// Phase 1: announce the version, without modifying the entry.
-        #[prost(message, tag = "2")]
-        Announce(super::Announcement),
-        /// Phase 2 of a Set: replace the entry.
-        #[prost(message, tag = "3")]
-        Store(super::Entry),
-        /// Phase 2 of a Remove or Flush: delete the entry.
-        #[prost(message, tag = "4")]
-        Remove(super::Removal),
-        /// Phase 3 of a Set in an Owned group: the key's replicas have stored the value, so delete older entries.
-        #[prost(message, tag = "7")]
-        Stored(super::StoredElsewhere),
-    }
-}
-/// Basis is the state that an atomic write was computed from. A receiver rejects the write if it has applied a later one
-/// to the key. After the announcement, it rejects earlier writes that the result does not include.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Basis {
-    /// The version of the key's latest write at the time of the read.
-    #[prost(uint64, tag = "1")]
-    pub change: u64,
-    /// Writes with versions between this one and the atomic write are not included, except for `change`.
-    #[prost(uint64, tag = "2")]
-    pub since: u64,
-    /// True if the key was read as missing in an Owned group. A receiver that has a value rejects the write.
-    #[prost(bool, tag = "3")]
-    pub missing: bool,
-    /// True if the new value inherits the expiry of the value that was read. A receiver that has that value keeps its own
-    /// expiry time.
-    #[prost(bool, tag = "4")]
-    pub keeps_expiry: bool,
-}
-/// StoredElsewhere is the last phase of a Set in an Owned group.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct StoredElsewhere {}
-/// Announcement is the first phase of a write.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Announcement {}
-/// Removal is the second phase of a Remove or Flush.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Removal {}
 /// PurgeResponse acknowledges a purge.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PurgeResponse {
@@ -946,46 +879,24 @@ pub struct PurgeResponse {
     /// purge was of several keys, or a higher source version is known, so that a Store would be outdated.
     #[prost(uint64, tag = "4")]
     pub generation: u64,
-    /// True if the purge was rejected because the group's names differ at the receiver. This is not an acknowledgment,
-    /// unless `holds` is also set.
+    /// Without `client_copies`: true if the purge was rejected because the group's names differ at the receiver. This is
+    /// not an acknowledgment. Release 0.8 also sets it with `clients_ms`, where it means nothing.
     #[prost(bool, tag = "5")]
     pub refused: bool,
-    /// For a write: the highest write version that the receiver knows. 0: it did not apply the write, either because it
-    /// cannot tell whether a later one exists or because of an atomic write.
-    /// For a purge: `clients_ms` if `holds` is set, otherwise `predecessor_clients_ms`.
-    #[prost(uint64, tag = "6")]
-    pub highest: u64,
-    /// True if the receiver's release supports atomic writes.
-    #[prost(bool, tag = "7")]
-    pub checks_basis: bool,
-    /// For `store` in an Owned group: true if the receiver counts as a replica. Otherwise the caller tries the next node.
-    /// For a purge, with `refused`: the receiver has purged, but its clients still hold copies. A caller of a release
-    /// without lending sees only the refusal, so it does not succeed early.
-    #[prost(bool, tag = "8")]
-    pub holds: bool,
-    /// For a write: true if the receiver applied it as the latest write to its keys. See Change.prevails. Absent: the same
-    /// as `holds`.
-    #[prost(bool, optional, tag = "9")]
-    pub is_latest: ::core::option::Option<bool>,
-    /// True if the receiver's release supports PurgeRequest.tags and prefixes. Otherwise it has ignored them.
-    #[prost(bool, tag = "10")]
-    pub knows_tags: bool,
-    /// With `clients_ms` or `holds`: the keys that clients still hold. Bit n of these four words stands for the keys whose
-    /// position in the purge is n modulo 256. Empty: all keys.
+    /// With `clients_ms`: the keys that clients still hold. Bit n of these four words stands for the keys whose position
+    /// in the purge is n modulo 256. Empty: all keys.
     #[prost(fixed64, repeated, tag = "11")]
     pub held_keys: ::prost::alloc::vec::Vec<u64>,
     /// For a direct write: the keys that other nodes may have, as in `held_keys`. Empty: the receiver cannot tell.
     #[prost(uint64, repeated, tag = "12")]
     pub marked_keys: ::prost::alloc::vec::Vec<u64>,
-    /// For how many milliseconds clients may still serve copies of what was purged. Release 0.7 neither sends nor reads
-    /// this, so `refused`, `holds` and `highest` repeat it. Absent: see those.
+    /// For how many milliseconds clients may still serve copies of what was purged. Absent: they have none.
     #[prost(oneof = "purge_response::ClientCopies", tags = "13, 14")]
     pub client_copies: ::core::option::Option<purge_response::ClientCopies>,
 }
 /// Nested message and enum types in `PurgeResponse`.
 pub mod purge_response {
-    /// For how many milliseconds clients may still serve copies of what was purged. Release 0.7 neither sends nor reads
-    /// this, so `refused`, `holds` and `highest` repeat it. Absent: see those.
+    /// For how many milliseconds clients may still serve copies of what was purged. Absent: they have none.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum ClientCopies {
         /// The receiver's own clients. See `held_keys`.
@@ -996,7 +907,7 @@ pub mod purge_response {
         PredecessorClientsMs(u64),
     }
 }
-/// StoreRequest sends a value to the owner of its key.
+/// StoreRequest delivers the value of a Set to the key's owner after the purges, on a peer stream.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoreRequest {
     #[prost(message, optional, tag = "1")]
@@ -1026,7 +937,7 @@ pub struct StoreResponse {
     #[prost(bool, tag = "2")]
     pub stored: bool,
 }
-/// BeatRequest asks a voter for a read lease.
+/// BeatRequest is a heartbeat on a peer stream, which asks a voter to renew the caller's read lease.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BeatRequest {
     #[prost(message, optional, tag = "1")]
@@ -1096,7 +1007,7 @@ pub struct BeatResponse {
     /// response, the caller was suspended. 0: unknown.
     #[prost(uint64, tag = "6")]
     pub lived_ms: u64,
-    /// With `granted`: the records after BeatRequest.cursor. Absent: the voter keeps no log for the caller.
+    /// With `granted`: the records after BeatRequest.cursor. Absent: the request has no cursor.
     #[prost(message, optional, tag = "7")]
     pub log: ::core::option::Option<LogPage>,
     /// True if no renewal by this voter to another process of the caller's node can still be valid.
@@ -1281,11 +1192,10 @@ pub struct ApplyResponse {
     /// The node's key-value groups.
     #[prost(message, optional, tag = "15")]
     pub replicas: ::core::option::Option<super::super::inspect::v1::ReplicasResponse>,
-    /// What the node supports. Empty from release 0.3, which sends `handoff` and `replicas` in the response headers
-    /// `groupcache-handoff-bin` (a HandoffStatus) and `groupcache-replicas-bin`. Release 0.4 also sends those headers.
+    /// What the node supports. Only the operator of release 0.8 reads it.
     #[prost(enumeration = "Feature", repeated, tag = "16")]
     pub features: ::prost::alloc::vec::Vec<i32>,
-    /// Absent unless ApplyRequest.probe_peers was set, and from releases before 0.7.
+    /// Absent until the node has accepted a push with ApplyRequest.probe_peers.
     #[prost(message, optional, tag = "17")]
     pub connectivity: ::core::option::Option<Connectivity>,
 }
@@ -1507,7 +1417,7 @@ pub mod exchange_request {
     }
 }
 /// HeartbeatsOnly announces a stream of heartbeats, which the receiver then serves apart from its requests. It has no
-/// response, except for a failure from a receiver that does not know it.
+/// response.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeartbeatsOnly {}
 /// Cancel cancels a call.
@@ -1572,10 +1482,7 @@ pub struct Large {
     /// For a fetch: as in FetchResponse. The separate call cannot tell, because the value is cached by then.
     #[prost(bool, tag = "2")]
     pub hit: bool,
-    /// A fetch with `on_large_stream` gets the value, unless that changes meanwhile. It is cheaper than a gRPC call.
-    #[prost(bool, tag = "3")]
-    pub fits_large_stream: bool,
-    /// The size of the value. Releases before 0.6 send 0: on a peer stream, they ignore `max_value_bytes` and `ticket`.
+    /// The size of the value.
     #[prost(uint32, tag = "4")]
     pub value_bytes: u32,
 }
@@ -1919,77 +1826,6 @@ pub mod cluster_service_client {
                 .insert(GrpcMethod::new("groupcache.cluster.v1.ClusterService", "Peek"));
             self.inner.unary(req, path, codec).await
         }
-        /// Purge deletes keys, or all keys of a group, from the receiver's cache. A Remove, Set or Flush sends it to all
-        /// nodes, or to the replicas of its keys.
-        pub async fn purge(
-            &mut self,
-            request: impl tonic::IntoRequest<super::PurgeRequest>,
-        ) -> std::result::Result<tonic::Response<super::PurgeResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/groupcache.cluster.v1.ClusterService/Purge",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("groupcache.cluster.v1.ClusterService", "Purge"),
-                );
-            self.inner.unary(req, path, codec).await
-        }
-        /// Store delivers the value of a Set to the key's owner, after the purges.
-        pub async fn store(
-            &mut self,
-            request: impl tonic::IntoRequest<super::StoreRequest>,
-        ) -> std::result::Result<tonic::Response<super::StoreResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/groupcache.cluster.v1.ClusterService/Store",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("groupcache.cluster.v1.ClusterService", "Store"),
-                );
-            self.inner.unary(req, path, codec).await
-        }
-        /// Beat is a heartbeat that asks a voter to renew the caller's read lease.
-        pub async fn beat(
-            &mut self,
-            request: impl tonic::IntoRequest<super::BeatRequest>,
-        ) -> std::result::Result<tonic::Response<super::BeatResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/groupcache.cluster.v1.ClusterService/Beat",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("groupcache.cluster.v1.ClusterService", "Beat"));
-            self.inner.unary(req, path, codec).await
-        }
         /// Bar asks a voter to fence nodes that an invalidation cannot reach: it stops renewing their leases until they are
         /// unfenced.
         pub async fn bar(
@@ -2232,22 +2068,6 @@ pub mod cluster_service_server {
             &self,
             request: tonic::Request<super::PeekRequest>,
         ) -> std::result::Result<tonic::Response<super::PeekResponse>, tonic::Status>;
-        /// Purge deletes keys, or all keys of a group, from the receiver's cache. A Remove, Set or Flush sends it to all
-        /// nodes, or to the replicas of its keys.
-        async fn purge(
-            &self,
-            request: tonic::Request<super::PurgeRequest>,
-        ) -> std::result::Result<tonic::Response<super::PurgeResponse>, tonic::Status>;
-        /// Store delivers the value of a Set to the key's owner, after the purges.
-        async fn store(
-            &self,
-            request: tonic::Request<super::StoreRequest>,
-        ) -> std::result::Result<tonic::Response<super::StoreResponse>, tonic::Status>;
-        /// Beat is a heartbeat that asks a voter to renew the caller's read lease.
-        async fn beat(
-            &self,
-            request: tonic::Request<super::BeatRequest>,
-        ) -> std::result::Result<tonic::Response<super::BeatResponse>, tonic::Status>;
         /// Bar asks a voter to fence nodes that an invalidation cannot reach: it stops renewing their leases until they are
         /// unfenced.
         async fn bar(
@@ -2466,138 +2286,6 @@ pub mod cluster_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PeekSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/groupcache.cluster.v1.ClusterService/Purge" => {
-                    #[allow(non_camel_case_types)]
-                    struct PurgeSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::PurgeRequest> for PurgeSvc<T> {
-                        type Response = super::PurgeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PurgeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::purge(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PurgeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/groupcache.cluster.v1.ClusterService/Store" => {
-                    #[allow(non_camel_case_types)]
-                    struct StoreSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::StoreRequest> for StoreSvc<T> {
-                        type Response = super::StoreResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::StoreRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::store(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = StoreSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/groupcache.cluster.v1.ClusterService/Beat" => {
-                    #[allow(non_camel_case_types)]
-                    struct BeatSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::BeatRequest> for BeatSvc<T> {
-                        type Response = super::BeatResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::BeatRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::beat(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = BeatSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -3070,16 +2758,6 @@ pub struct OfferedKey {
     #[prost(uint32, tag = "3")]
     pub size: u32,
 }
-/// HandoffStatus is ApplyResponse.handoff as release 0.3 knows it, in the response header `groupcache-handoff-bin`.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HandoffStatus {
-    /// How much of it is done, in steps of 10.
-    #[prost(uint32, tag = "1")]
-    pub percent: u32,
-    /// The number of entries that did not fit, or whose previous owner stopped responding.
-    #[prost(uint64, tag = "2")]
-    pub left_behind: u64,
-}
 /// Generated client implementations.
 pub mod handoff_service_client {
     #![allow(
@@ -3451,7 +3129,7 @@ pub struct DeclareGoneRequest {
 /// DeclareGoneResponse accepts the request.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeclareGoneResponse {
-    /// The former members for which this node kept purge logs when the request arrived. Empty before release 0.6.
+    /// The former members for which this node kept purge logs when the request arrived.
     #[prost(string, repeated, tag = "1")]
     pub departed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -3864,7 +3542,6 @@ pub mod relay_request {
         Fetch(super::FetchManyRequest),
         #[prost(message, tag = "2")]
         Result(super::RelayedResult),
-        /// Release 0.3 ignores it.
         #[prost(message, tag = "3")]
         Status(super::RelayedStatus),
     }
@@ -3887,8 +3564,7 @@ pub mod relay_response {
         /// The fetch has no further results.
         #[prost(message, tag = "3")]
         End(super::EndOfFetch),
-        /// The owner is done with the result of this attempt, so it no longer takes memory at the sender. Up to release 0.7,
-        /// the result may not be cached yet. Release 0.3 neither sends nor uses it.
+        /// The owner is done with the result of this attempt, so it no longer takes memory at the sender.
         #[prost(uint64, tag = "4")]
         ReceivedAttemptId(u64),
     }
@@ -3907,7 +3583,7 @@ pub struct RelayedLoad {
     /// The rest of the load timeout, in milliseconds.
     #[prost(uint64, tag = "3")]
     pub timeout_ms: u64,
-    /// For each key, as in groupcache.v1.LoadAttempt. Empty from release 0.5.
+    /// For each key, as in groupcache.v1.LoadAttempt.
     #[prost(uint64, repeated, tag = "4")]
     pub max_view_ages_ms: ::prost::alloc::vec::Vec<u64>,
 }
@@ -4010,7 +3686,7 @@ pub mod relay_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// RelayService is used by the nodes of a cluster. Release 0.2 lacks it.
+    /// RelayService is used by the nodes of a cluster.
     #[derive(Debug, Clone)]
     pub struct RelayServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -4118,7 +3794,7 @@ pub mod relay_service_client {
             self.inner.streaming(req, path, codec).await
         }
         /// CompleteLoad forwards the result for a load token to the node that has issued it. It fails with FAILED_PRECONDITION
-        /// if the token has expired, and with INVALID_ARGUMENT if it is for another key. Release 0.3 issues no tokens.
+        /// if the token has expired, and with INVALID_ARGUMENT if it is for another key.
         pub async fn complete_load(
             &mut self,
             request: impl tonic::IntoRequest<super::CompleteLoadRequest>,
@@ -4145,7 +3821,7 @@ pub mod relay_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// RenewLoad forwards the renewal of a load token, and fails like CompleteLoad. Release 0.5 lacks it.
+        /// RenewLoad forwards the renewal of a load token, and fails like CompleteLoad.
         pub async fn renew_load(
             &mut self,
             request: impl tonic::IntoRequest<super::RenewLoadRequest>,
@@ -4200,7 +3876,7 @@ pub mod relay_service_server {
             request: tonic::Request<tonic::Streaming<super::RelayRequest>>,
         ) -> std::result::Result<tonic::Response<Self::RelayStream>, tonic::Status>;
         /// CompleteLoad forwards the result for a load token to the node that has issued it. It fails with FAILED_PRECONDITION
-        /// if the token has expired, and with INVALID_ARGUMENT if it is for another key. Release 0.3 issues no tokens.
+        /// if the token has expired, and with INVALID_ARGUMENT if it is for another key.
         async fn complete_load(
             &self,
             request: tonic::Request<super::CompleteLoadRequest>,
@@ -4208,7 +3884,7 @@ pub mod relay_service_server {
             tonic::Response<super::CompleteLoadResponse>,
             tonic::Status,
         >;
-        /// RenewLoad forwards the renewal of a load token, and fails like CompleteLoad. Release 0.5 lacks it.
+        /// RenewLoad forwards the renewal of a load token, and fails like CompleteLoad.
         async fn renew_load(
             &self,
             request: tonic::Request<super::RenewLoadRequest>,
@@ -4217,7 +3893,7 @@ pub mod relay_service_server {
             tonic::Status,
         >;
     }
-    /// RelayService is used by the nodes of a cluster. Release 0.2 lacks it.
+    /// RelayService is used by the nodes of a cluster.
     #[derive(Debug)]
     pub struct RelayServiceServer<T> {
         inner: Arc<T>,

@@ -38,7 +38,7 @@ pub struct StatusResponse {
     /// The groups that the caller may read, in the order of their names.
     #[prost(message, repeated, tag = "11")]
     pub groups: ::prost::alloc::vec::Vec<GroupStatus>,
-    /// The names of the voters of its membership. Empty: there are none, or the release is older than 0.4.
+    /// The names of the voters of its membership. Empty: there are none.
     #[prost(string, repeated, tag = "12")]
     pub voters: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The zone in which it runs. Empty: unknown.
@@ -53,7 +53,7 @@ pub struct StatusResponse {
     /// As a voter: the former members that did not stop gracefully. Direct writes wait for them for 10 minutes.
     #[prost(string, repeated, tag = "16")]
     pub departed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// What it has refused since it started, for each reason that has occurred. Releases before 0.8 report none.
+    /// What it has refused since it started, for each reason that has occurred.
     #[prost(message, repeated, tag = "17")]
     pub refusals: ::prost::alloc::vec::Vec<Refusals>,
     /// The calls that it has served without a valid token. Absent: it has no tokens to compare with, or runs release 0.8.
@@ -94,13 +94,13 @@ pub struct Member {
     /// Joining, Active or Draining.
     #[prost(string, tag = "2")]
     pub state: ::prost::alloc::string::String,
-    /// The zone in which the ring places it. Empty: none, or the release is older than 0.6.
+    /// The zone in which the ring places it. Empty: none.
     #[prost(string, tag = "3")]
     pub zone: ::prost::alloc::string::String,
     /// The host of its data port, as a name or an IP address. Empty: the host at which the caller reaches this node.
     #[prost(string, tag = "4")]
     pub data_host: ::prost::alloc::string::String,
-    /// The data port that this node expects it to have. 0: unknown, or the release is older than 0.8.
+    /// The data port that this node expects it to have. 0: unknown.
     #[prost(uint32, tag = "5")]
     pub data_port: u32,
 }
@@ -318,7 +318,7 @@ pub struct ExplainResponse {
     /// True if the tags of `copy` are unknown, so that the removal of any tag drops it.
     #[prost(bool, tag = "9")]
     pub tags_unknown: bool,
-    /// In a read-through group, the nodes that every write of the key reaches. Empty from older nodes.
+    /// In a read-through group, the nodes that every write of the key reaches.
     #[prost(string, repeated, tag = "10")]
     pub replicas: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Milliseconds since the audit last found that the key had changed without a Remove. Absent: that is not on record.
@@ -446,7 +446,7 @@ pub struct KeyValueGroup {
     /// This node's part of the entries, in percent of an even part. Uneven zones or machines raise it.
     #[prost(uint32, tag = "4")]
     pub share_percent: u32,
-    /// Always false from release 0.5 on: nodes without ordered eviction cannot be members.
+    /// Always false.
     #[prost(bool, tag = "5")]
     pub has_older_members: bool,
     /// Absent unless the group forbids eviction.
@@ -470,7 +470,7 @@ pub struct GroupUsage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum DirectWrites {
-    /// It has no such group or is no member, there are at most three members, or the release is older than 0.6.
+    /// It has no such group or is no member, or there are at most three members.
     Unspecified = 0,
     /// It may, except in groups with a `broadcast_setting`.
     Allowed = 1,

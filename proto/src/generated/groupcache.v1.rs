@@ -13,7 +13,7 @@ pub struct GetRequest {
     #[prost(bool, tag = "3")]
     pub fill_token_wanted: bool,
     /// If true, never call the loader: a key without a fresh entry has the outcome not_cached. It cannot be combined with
-    /// fill_token_wanted. Nodes of earlier releases ignore it.
+    /// fill_token_wanted.
     #[prost(bool, tag = "4")]
     pub only_if_cached: bool,
 }
@@ -39,7 +39,7 @@ pub struct GetResponse {
     #[prost(uint32, tag = "9")]
     pub http_status: u32,
     /// True if not_found only means that the key is not cached: the group has the Caller loader, and no caller has offered
-    /// to load the key. Release 0.3 does not set it.
+    /// to load the key.
     #[prost(bool, tag = "11")]
     pub needs_getter: bool,
     /// True if the source meant the value for one caller. A client that merges Gets gives it to one of them, and sends a
@@ -131,7 +131,7 @@ pub struct Failure {
     /// A human-readable message: what happened, and what to do.
     #[prost(string, tag = "2")]
     pub message: ::prost::alloc::string::String,
-    /// The machine-readable reason, as in google.rpc.ErrorInfo. Nodes of the first release leave it empty.
+    /// The machine-readable reason, as in google.rpc.ErrorInfo.
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
     /// What the source said, if the failure comes from there.
@@ -649,7 +649,7 @@ pub struct Owners {
     /// The time of the node that sends this, for Attempt. Absent: the node ignores Attempt.
     #[prost(message, optional, tag = "5")]
     pub time: ::core::option::Option<NodeTime>,
-    /// The zone of each of `owners`, in the same order; an empty name if it is unknown. Empty from older nodes.
+    /// The zone of each of `owners`, in the same order; an empty name if it is unknown.
     #[prost(string, repeated, tag = "6")]
     pub zones: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The XXH64 (seed 0) of each name and alias of the groups with a copy in each zone. Read those in the client's zone.
@@ -1902,7 +1902,7 @@ pub struct LeaseRequest {
     /// resumed, and let the node end its side before closing the connection. Ignore later renewals and loans.
     #[prost(bool, tag = "3")]
     pub release: bool,
-    /// Asks for a resumable lease. It counts only in the first LeaseRequest of a stream. Older nodes ignore it.
+    /// Asks for a resumable lease. It counts only in the first LeaseRequest of a stream.
     #[prost(bool, tag = "4")]
     pub resumable: bool,
     /// Moves a lease to this stream (C11). It counts only in the first LeaseRequest of a stream. Send it with `resumable`
@@ -2122,7 +2122,7 @@ pub struct LoadAttempt {
     pub key: ::prost::bytes::Bytes,
     /// Nothing has invalidated the key for this many milliseconds. A getter that reads from an earlier view of its source,
     /// such as a transaction's, may return a result if that view was at most this old when the request arrived, by a
-    /// monotonic clock. Otherwise it must decline. Absent: a node of release 0.5 is involved, and no such view will do.
+    /// monotonic clock. Otherwise it must decline. Absent: no such view will do.
     #[prost(uint64, optional, tag = "3")]
     pub max_view_age_ms: ::core::option::Option<u64>,
 }
@@ -2283,7 +2283,7 @@ pub mod session_service_client {
             self
         }
         /// Session extends CacheService.Batch. Its messages have all fields of Batch's, with the same numbers, so one codec
-        /// serves both. An older node fails the stream with UNIMPLEMENTED before any message, and has started no call: use
+        /// serves both. If a proxy fails the stream with UNIMPLEMENTED before any message, no call has started: use
         /// Batch on that connection. Batch ignores the additional fields, so do not send it calls that need their getter.
         ///
         /// The node keeps reading for as long as the client does, so slow loads never delay hits, load results or heartbeats.
@@ -2291,7 +2291,7 @@ pub mod session_service_client {
         /// into that queue fails with RESOURCE_EXHAUSTED (NO_ROOM). These limits apply to each SessionCalls.depth.
         ///
         /// A proxy answers HTTP/2 pings itself. To probe the node, send a call with an empty list of `keys`, for any group
-        /// that the client uses. Nodes of all releases answer it without waiting for other calls.
+        /// that the client uses. Nodes answer it without waiting for other calls.
         pub async fn session(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::SessionRequest>,
@@ -2338,7 +2338,7 @@ pub mod session_service_server {
             + std::marker::Send
             + 'static;
         /// Session extends CacheService.Batch. Its messages have all fields of Batch's, with the same numbers, so one codec
-        /// serves both. An older node fails the stream with UNIMPLEMENTED before any message, and has started no call: use
+        /// serves both. If a proxy fails the stream with UNIMPLEMENTED before any message, no call has started: use
         /// Batch on that connection. Batch ignores the additional fields, so do not send it calls that need their getter.
         ///
         /// The node keeps reading for as long as the client does, so slow loads never delay hits, load results or heartbeats.
@@ -2346,7 +2346,7 @@ pub mod session_service_server {
         /// into that queue fails with RESOURCE_EXHAUSTED (NO_ROOM). These limits apply to each SessionCalls.depth.
         ///
         /// A proxy answers HTTP/2 pings itself. To probe the node, send a call with an empty list of `keys`, for any group
-        /// that the client uses. Nodes of all releases answer it without waiting for other calls.
+        /// that the client uses. Nodes answer it without waiting for other calls.
         async fn session(
             &self,
             request: tonic::Request<tonic::Streaming<super::SessionRequest>>,
@@ -2561,12 +2561,12 @@ pub struct LoadToken {
     /// Milliseconds until it expires: `load_ms`, or the rest of the group's load timeout if that is shorter.
     #[prost(uint64, tag = "2")]
     pub expires_in_ms: u64,
-    /// GetOrLoadRequest.renew_ms, or 0 from release 0.5. Renewals never extend `expires_in_ms`.
+    /// GetOrLoadRequest.renew_ms. Renewals never extend `expires_in_ms`.
     #[prost(uint64, tag = "3")]
     pub renew_ms: u64,
     /// Nothing has invalidated the key for this many milliseconds. A result whose read began before the token arrived,
     /// such as one that was too late for an earlier token, may be returned only if it began at most this long before, by a
-    /// monotonic clock. Otherwise decline. Absent: an older release is involved, and no earlier read will do.
+    /// monotonic clock. Otherwise decline. Absent: no earlier read will do.
     #[prost(uint64, optional, tag = "4")]
     pub max_view_age_ms: ::core::option::Option<u64>,
 }
@@ -2638,8 +2638,7 @@ pub mod load_token_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// LoadTokenService is served on the data port, with the same access control and errors as CacheService. Release 0.3
-    /// lacks it.
+    /// LoadTokenService is served on the data port, with the same access control and errors as CacheService.
     #[derive(Debug, Clone)]
     pub struct LoadTokenServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -2777,7 +2776,7 @@ pub mod load_token_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// RenewLoad keeps a token with `renew_ms` valid for that much longer, through any node. It requires the right to Set,
-        /// fails like CompleteLoad, and is safe to repeat. Release 0.5 lacks it.
+        /// fails like CompleteLoad, and is safe to repeat.
         pub async fn renew_load(
             &mut self,
             request: impl tonic::IntoRequest<super::RenewLoadRequest>,
@@ -2838,7 +2837,7 @@ pub mod load_token_service_server {
             tonic::Status,
         >;
         /// RenewLoad keeps a token with `renew_ms` valid for that much longer, through any node. It requires the right to Set,
-        /// fails like CompleteLoad, and is safe to repeat. Release 0.5 lacks it.
+        /// fails like CompleteLoad, and is safe to repeat.
         async fn renew_load(
             &self,
             request: tonic::Request<super::RenewLoadRequest>,
@@ -2847,8 +2846,7 @@ pub mod load_token_service_server {
             tonic::Status,
         >;
     }
-    /// LoadTokenService is served on the data port, with the same access control and errors as CacheService. Release 0.3
-    /// lacks it.
+    /// LoadTokenService is served on the data port, with the same access control and errors as CacheService.
     #[derive(Debug)]
     pub struct LoadTokenServiceServer<T> {
         inner: Arc<T>,

@@ -211,7 +211,7 @@ type GetRequest struct {
 	// read-through groups. In a key-value group, the response then has no content_type.
 	FillTokenWanted bool `protobuf:"varint,3,opt,name=fill_token_wanted,json=fillTokenWanted,proto3" json:"fill_token_wanted,omitempty"`
 	// If true, never call the loader: a key without a fresh entry has the outcome not_cached. It cannot be combined with
-	// fill_token_wanted. Nodes of earlier releases ignore it.
+	// fill_token_wanted.
 	OnlyIfCached  bool `protobuf:"varint,4,opt,name=only_if_cached,json=onlyIfCached,proto3" json:"only_if_cached,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -298,7 +298,7 @@ type GetResponse struct {
 	// The status of an HTTP source if it was not 200 or 404, such as 410 with not_found. Otherwise 0.
 	HttpStatus uint32 `protobuf:"varint,9,opt,name=http_status,json=httpStatus,proto3" json:"http_status,omitempty"`
 	// True if not_found only means that the key is not cached: the group has the Caller loader, and no caller has offered
-	// to load the key. Release 0.3 does not set it.
+	// to load the key.
 	NeedsGetter bool `protobuf:"varint,11,opt,name=needs_getter,json=needsGetter,proto3" json:"needs_getter,omitempty"`
 	// True if the source meant the value for one caller. A client that merges Gets gives it to one of them, and sends a
 	// call for each of the others. Releases up to 0.8 do not set it.
@@ -800,7 +800,7 @@ type Failure struct {
 	Code int32 `protobuf:"varint,1,opt,name=code,proto3" json:"code,omitempty"`
 	// A human-readable message: what happened, and what to do.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	// The machine-readable reason, as in google.rpc.ErrorInfo. Nodes of the first release leave it empty.
+	// The machine-readable reason, as in google.rpc.ErrorInfo.
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	// What the source said, if the failure comes from there.
 	SourceStatus *SourceStatus `protobuf:"bytes,4,opt,name=source_status,json=sourceStatus,proto3" json:"source_status,omitempty"`
@@ -3282,7 +3282,7 @@ type Owners struct {
 	Owners []string `protobuf:"bytes,4,rep,name=owners,proto3" json:"owners,omitempty"`
 	// The time of the node that sends this, for Attempt. Absent: the node ignores Attempt.
 	Time *NodeTime `protobuf:"bytes,5,opt,name=time,proto3" json:"time,omitempty"`
-	// The zone of each of `owners`, in the same order; an empty name if it is unknown. Empty from older nodes.
+	// The zone of each of `owners`, in the same order; an empty name if it is unknown.
 	Zones []string `protobuf:"bytes,6,rep,name=zones,proto3" json:"zones,omitempty"`
 	// The XXH64 (seed 0) of each name and alias of the groups with a copy in each zone. Read those in the client's zone.
 	ZoneGroups []uint64 `protobuf:"fixed64,7,rep,packed,name=zone_groups,json=zoneGroups,proto3" json:"zone_groups,omitempty"`

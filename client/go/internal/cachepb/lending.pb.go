@@ -70,7 +70,7 @@ type LeaseRequest struct {
 	// Ends the lease for good (C7), so that no write waits for it. Send it before ending a stream whose lease will not be
 	// resumed, and let the node end its side before closing the connection. Ignore later renewals and loans.
 	Release bool `protobuf:"varint,3,opt,name=release,proto3" json:"release,omitempty"`
-	// Asks for a resumable lease. It counts only in the first LeaseRequest of a stream. Older nodes ignore it.
+	// Asks for a resumable lease. It counts only in the first LeaseRequest of a stream.
 	Resumable bool `protobuf:"varint,4,opt,name=resumable,proto3" json:"resumable,omitempty"`
 	// Moves a lease to this stream (C11). It counts only in the first LeaseRequest of a stream. Send it with `resumable`
 	// and `heartbeat`, or with `release`.

@@ -411,7 +411,7 @@ type LoadAttempt struct {
 	Key []byte `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	// Nothing has invalidated the key for this many milliseconds. A getter that reads from an earlier view of its source,
 	// such as a transaction's, may return a result if that view was at most this old when the request arrived, by a
-	// monotonic clock. Otherwise it must decline. Absent: a node of release 0.5 is involved, and no such view will do.
+	// monotonic clock. Otherwise it must decline. Absent: no such view will do.
 	MaxViewAgeMs  *uint64 `protobuf:"varint,3,opt,name=max_view_age_ms,json=maxViewAgeMs,proto3,oneof" json:"max_view_age_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -72,10 +72,10 @@ impl DropReason {
     fn explanation(self) -> &'static str {
         match self {
             DropReason::LogsMissing => {
-                "too many voters have restarted, are new, run an older release or do not answer, or Go processes share the ring"
+                "too many voters have restarted, are new or do not answer, or Go processes share the ring"
             }
             DropReason::HistoryMissing => {
-                "the membership has changed, and the ledger was restored, a group was deleted or the leader runs an older release"
+                "the membership has changed, and the ledger was restored or a group was deleted"
             }
             DropReason::Replaced => {
                 "another process has had this node's name, or the node has moved to another ring"

@@ -25,7 +25,7 @@ pub struct FetchRequest {
     pub options: FetchOptions,
 }
 
-/// The options of a fetch from a read-through group. An older release ignores them.
+/// The options of a fetch from a read-through group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FetchOptions {
     /// The receiver marks the keys before it reads them, so that their writes reach the sender for a while (D2).
@@ -375,8 +375,6 @@ pub enum KeyValueAnswer {
     Body(Bytes),
     /// The peer has no such group.
     UnknownGroup,
-    /// The peer's release lacks these messages.
-    Unsupported,
     /// The request was not sent, because no connection could be opened.
     NotConnected,
     /// The same, because the peer's host has refused the connection: no process of the peer is running.

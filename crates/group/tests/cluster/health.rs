@@ -53,7 +53,7 @@ async fn one_node_is_too_few_only_for_two_copies() {
     for (copies, redundancy) in [(1, Redundancy::Complete), (2, Redundancy::TooFewNodes)] {
         let cluster = Cluster::key_value_cluster(1, owned(copies)).await;
         let replication = wait_for(&cluster, redundancy).await;
-        assert_eq!((replication.missing_replicas, replication.has_older_members), (copies - 1, false));
+        assert_eq!(replication.missing_replicas, copies - 1);
     }
 }
 

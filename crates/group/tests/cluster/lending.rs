@@ -360,10 +360,10 @@ async fn n8_writes_wait_for_the_clients_of_a_crashed_process() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_coordinator_of_an_older_release_is_refused_until_the_clients_are_done() {
+async fn every_purge_reports_the_copies_until_the_clients_are_done() {
     let (cluster, mut client, key) = start().await;
     let node = &cluster.nodes[OWNER];
-    let is_refused = async || {
+    let is_held = async || {
         let what = PurgeTarget::Keys([key.clone()].into());
         let purge = PurgeRequest {
             what,
@@ -378,17 +378,16 @@ async fn a_coordinator_of_an_older_release_is_refused_until_the_clients_are_done
         let request = Request::Purge(purge);
         let call =
             Call { group: GROUP.into(), version: node.version(), deadline: default_deadline(), request };
-        // The wire encodes held copies as a refusal.
         let Answer::Purge(ack) = node.answer("n0", call, usize::MAX).await.unwrap().answer else {
             panic!("not the answer to a purge");
         };
         matches!(ack.outcome, PurgeOutcome::Purged(PurgeReport { clients: ClientCopies::Held(..), .. }))
     };
     client.freeze();
-    assert!(is_refused().await);
-    assert!(is_refused().await);
+    assert!(is_held().await);
+    assert!(is_held().await);
     client.resume();
-    assert!(!is_refused().await);
+    assert!(!is_held().await);
 }
 
 #[tokio::test(start_paused = true)]

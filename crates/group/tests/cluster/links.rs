@@ -44,9 +44,7 @@ impl NetworkPeers {
             return Some(Err(PeerError::Unreachable(format!("{peer} has not started").into())));
         };
         if matches!(call.request, Request::KeyValue(_)) {
-            let is_old = [&*self.me, peer].iter().any(|name| self.network.release_0_1.lock().contains(*name));
-            let answer = Answer::KeyValue(KeyValueAnswer::Unsupported);
-            return is_old.then(|| Ok(Reply { version: theirs.version(), answer }));
+            return None;
         }
         let mine = self.network.node(&self.me).view()?;
         let theirs = theirs.view()?;
@@ -108,11 +106,6 @@ impl Peers for NetworkPeers {
             }
             if let Ok(Reply { answer: Answer::FetchMany(outcomes), .. }) = &mut answer {
                 outcomes.truncate(self.network.max_fetch_results.load(Ordering::SeqCst));
-            }
-            if let Ok(Reply { answer: Answer::Heartbeat(reply), .. }) = &mut answer
-                && self.network.without_logs.lock().contains(&peer.name)
-            {
-                reply.log = None;
             }
             answer
         })

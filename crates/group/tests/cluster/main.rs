@@ -67,7 +67,6 @@ mod suspension;
 mod tags;
 mod tags_and_flights;
 mod updates;
-mod upgrade;
 mod volume;
 mod waiting;
 mod warm;

@@ -81,8 +81,6 @@ pub(crate) struct Network {
     pub(crate) broken_links: Mutex<BTreeSet<(String, String)>>,
     /// Isolated nodes whose hosts refuse connections.
     pub(crate) crashed: Mutex<BTreeSet<String>>,
-    /// Nodes that neither send nor understand the messages of key-value groups.
-    pub(crate) release_0_1: Mutex<BTreeSet<String>>,
     /// Whether every message is delayed for a random time.
     pub(crate) random_delays: AtomicBool,
     /// The longest additional delay for each kind of message, in milliseconds.
@@ -94,8 +92,6 @@ pub(crate) struct Network {
     clocks: Mutex<HashMap<String, Arc<PausableClock>>>,
     /// The maximum number of results that an owner returns for one call with several keys.
     pub(crate) max_fetch_results: AtomicUsize,
-    /// Voters that keep no logs of purges, like release 0.3.
-    pub(crate) without_logs: Mutex<BTreeSet<String>>,
 }
 
 impl Default for Network {
@@ -108,10 +104,8 @@ impl Default for Network {
             isolated: Mutex::default(),
             broken_links: Mutex::default(),
             crashed: Mutex::default(),
-            release_0_1: Mutex::default(),
             random_delays: AtomicBool::new(false),
             max_fetch_results: AtomicUsize::new(usize::MAX),
-            without_logs: Mutex::default(),
             max_delays: Mutex::default(),
             wire: Wire::default(),
             clocks: Mutex::default(),

@@ -181,14 +181,6 @@ async fn a_node_does_not_wait_long_for_a_witness() {
     assert_eq!(read(&cluster, &keys).await, (1, KEYS));
 }
 
-#[tokio::test(start_paused = true)]
-async fn voters_of_an_older_release_prove_nothing() {
-    let (cluster, keys) = with_missed_remove().await;
-    cluster.network.without_logs.lock().extend(["n0".to_owned(), "n1".to_owned()]);
-    assert_eq!(heal(&cluster).await, SuspensionEnd::Dropped(DropReason::LogsMissing));
-    assert_eq!(read(&cluster, &keys).await, (1, KEYS));
-}
-
 /// While it is away, `n0` is the only voter.
 #[tokio::test(start_paused = true)]
 async fn a_node_that_was_demoted_or_removed_keeps_its_entries() {

@@ -29,8 +29,6 @@ pub(crate) struct ClusterStatus {
     pub(super) released: BTreeSet<String>,
     /// The silent nodes whose host has refused the connection.
     pub(super) not_running: BTreeSet<String>,
-    /// The silent nodes that cannot take part in a round, because their release is too old.
-    pub(super) unsupported: BTreeSet<String>,
     /// When the polls were sent.
     pub(super) began: Instant,
     /// How far apart the answers may be in time.
@@ -51,7 +49,6 @@ impl ClusterStatus {
             silent: BTreeSet::new(),
             released: BTreeSet::new(),
             not_running: BTreeSet::new(),
-            unsupported: BTreeSet::new(),
             began,
             spread: Duration::ZERO,
             bound,

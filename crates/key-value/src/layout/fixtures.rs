@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::layout::cluster_status::ClusterStatus;
 use crate::layout::domains::Domain;
-use crate::layout::{Epoch, Instance, Layout, Participant, Protocol, Slot};
+use crate::layout::{Epoch, Instance, Layout, Participant, Slot};
 use crate::wire::message::{Held, Status};
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
@@ -47,7 +47,6 @@ pub(crate) fn layout(number: u64, nodes: &str) -> Layout {
         roster: Some(0),
         participants: nodes.chars().map(participant).collect(),
         current: slots(nodes),
-        protocol: Protocol::V2,
         ..Layout::default()
     }
 }
@@ -58,8 +57,6 @@ pub(super) enum Event {
     Silent(&'static str),
     /// These nodes have released their leases, and are silent.
     Stopped(&'static str),
-    /// These nodes run a release that is too old.
-    Unsupported(&'static str),
     /// These nodes were restarted this many seconds ago.
     Restarted(&'static str, u32),
     /// The leases of these nodes expired this many seconds ago. They have new ones.
@@ -132,10 +129,6 @@ fn apply(cluster: &mut ClusterStatus, event: Event) {
         Event::Stopped(nodes) => {
             apply(cluster, Event::Silent(nodes));
             cluster.released.extend(names(nodes));
-        }
-        Event::Unsupported(nodes) => {
-            apply(cluster, Event::Silent(nodes));
-            cluster.unsupported.extend(names(nodes));
         }
         Event::Restarted(nodes, seconds) => {
             change(cluster, nodes, |status| {

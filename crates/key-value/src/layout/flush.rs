@@ -25,7 +25,7 @@ pub(crate) async fn run(node: &Arc<Node>, deadlines: WriteDeadlines) -> Result<(
     tokio::spawn(flush_until_done(node.clone(), deadlines, result));
     match timeout_at(deadlines.call, done).await {
         Ok(Ok(Ok(()))) => Ok(()),
-        Ok(Ok(Err(RoundError::Aborted))) => Err(node.not_ready_error()),
+        Ok(Ok(Err(RoundError::Aborted))) => Err(RemoveError::NotReady),
         Ok(_) => Err(failed("outcome unknown: the group may have been flushed")),
         Err(_) => Err(failed("timed out waiting for all nodes: the group may have been flushed")),
     }

@@ -38,8 +38,6 @@ pub(crate) enum Progress {
 pub(crate) struct PollSummary {
     /// The members that did not answer.
     pub(crate) silent: BTreeSet<String>,
-    /// The members that block all rounds, because their release is too old.
-    pub(crate) too_old: BTreeSet<String>,
     /// True if other nodes have answered that are not leaving.
     pub(crate) has_handoff_targets: bool,
 }
@@ -129,11 +127,6 @@ impl LocalStatus {
         let mut state = self.state.lock();
         state.returning.retain(|name| summary.silent.contains(name));
         state.last_poll = Arc::new(summary);
-    }
-
-    /// True if the last poll has found members whose release is too old.
-    pub(crate) fn sees_too_old_members(&self) -> bool {
-        !self.state.lock().last_poll.too_old.is_empty()
     }
 
     pub(crate) fn polled_at(&self) -> Option<Instant> {

@@ -111,7 +111,7 @@ impl Monitor<'_> {
         let intent = self.grace_periods.intent(&cluster, base, node.timeout(), now);
         let next = plan::next(&cluster, base, Epoch::default(), intent, PendingWrites::WillDrain);
         let is_needed = plan::is_needed(&cluster, base, &next);
-        let obstacle = if coordinator.is_none() && base != Base::TooOld {
+        let obstacle = if coordinator.is_none() {
             Some(Obstacle::NoLease)
         } else if base == Base::Empty && !node.leases.other_lists().have_no_leases(node.leases.clock()) {
             // The nodes with the other list may be serving the group, which would then exist twice.
@@ -146,9 +146,8 @@ impl Monitor<'_> {
             }
         }
 
-        // A new lease requests a poll by itself, and an upgrade takes minutes.
-        let expects_round =
-            is_needed && !matches!(lasting_obstacle, Some(Obstacle::NoLease | Obstacle::TooOld));
+        // A new lease requests a poll by itself.
+        let expects_round = is_needed && lasting_obstacle != Some(Obstacle::NoLease);
         // L3: the proof that this node cannot be fenced lasts one staleness bound, and must have no gap.
         let must_renew_proof =
             cluster.is_unfenceable() && (!cluster.own().serves || cluster.bound < IDLE_INTERVAL * 3);

@@ -2,8 +2,6 @@
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Obstacle {
-    /// A member runs a release whose protocol this one lacks.
-    TooOld,
     /// No node that answers holds a lease.
     NoLease,
     NoMajority,
@@ -19,9 +17,6 @@ impl Obstacle {
     /// Completes the sentence "The group is waiting for", for users.
     pub(crate) fn waiting_for(self) -> &'static str {
         match self {
-            Obstacle::TooOld => {
-                "members whose release is too old for this node: upgrade one release at a time"
-            }
             Obstacle::NoLease => "a read lease",
             Obstacle::NoMajority => "a majority of the nodes",
             Obstacle::NewerMembership => "a newer membership",

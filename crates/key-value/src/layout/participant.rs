@@ -6,7 +6,7 @@ use groupcache_cluster::view::View;
 use groupcache_ring::hash::xxh64;
 use tokio::time::timeout;
 
-use crate::layout::{Epoch, Layout, Protocol};
+use crate::layout::Epoch;
 use crate::node::Node;
 use crate::wire::message::{Preparation, Status};
 
@@ -56,9 +56,4 @@ pub(crate) async fn prepared(node: &Node, preparation: Preparation) -> Status {
         let _ = timeout(DRAIN_TIMEOUT.min(node.timeout() / 2), drained).await;
     }
     status(node, None)
-}
-
-/// Installs the layout of another coordinator. Returns false if this node may not.
-pub(crate) fn install(node: &Node, layout: Layout) -> bool {
-    layout.protocol == Protocol::V2 && node.replica.install(layout)
 }

@@ -9,7 +9,7 @@ use crate::layout::cluster_status::ClusterStatus;
 use crate::layout::domains::Domain;
 use crate::layout::recovery::{Base, held_by};
 use crate::layout::target::{Target, TargetChoice};
-use crate::layout::{Epoch, Instance, Layout, Participant, Protocol, Slot};
+use crate::layout::{Epoch, Instance, Layout, Participant, Slot};
 use crate::wire::message::Status;
 
 /// What a round is for. Each also follows the membership.
@@ -83,7 +83,6 @@ pub(super) fn next(
         participants: Vec::new(),
         current: before.current.clone(),
         target: Vec::new(),
-        protocol: Protocol::V2,
         shortage: None,
     };
     // This is the failover: the placement skips a failed slot, so its keys' backups become their primaries.

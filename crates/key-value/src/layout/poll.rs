@@ -9,7 +9,6 @@ use groupcache_ring::Member;
 
 use crate::layout::cluster_status::ClusterStatus;
 use crate::layout::local_status::PollSummary;
-use crate::layout::obstacle::Obstacle;
 use crate::layout::participant;
 use crate::layout::recovery::{self, Base};
 use crate::node::{Node, SendError};
@@ -28,14 +27,9 @@ pub(super) async fn refresh(node: &Node) -> Option<ClusterStatus> {
     cluster.add_own(Status { unreachable, ..cluster.own().clone() });
 
     let base = recovery::base(&cluster);
-    let too_old = cluster.unsupported.clone();
-    if !too_old.is_empty() && !node.local.sees_too_old_members() {
-        let what = Obstacle::TooOld.waiting_for();
-        tracing::error!(group = &*node.address, members = ?too_old, "waiting for {what}");
-    }
     let has_handoff_targets =
         cluster.answers.iter().any(|(name, status)| name != cluster.view.me() && !status.is_leaving);
-    node.local.note_poll(PollSummary { silent: cluster.silent.clone(), too_old, has_handoff_targets });
+    node.local.note_poll(PollSummary { silent: cluster.silent.clone(), has_handoff_targets });
     node.router.set_unreachable(&cluster.silent);
     if let Base::Layout(layout) = base
         && cluster.is_active_somewhere(layout.epoch)
@@ -80,7 +74,7 @@ pub(super) fn record(
 ) {
     cluster.answers.remove(&name);
     match response {
-        Ok(Response::Status(status)) if status.memory.is_some() => {
+        Ok(Response::Status(status)) => {
             node.callers.note_clock(status.instance, status.clock, node.now());
             cluster.add(name, *status);
             return;
@@ -89,16 +83,7 @@ pub(super) fn record(
         Err(SendError::NotRunning) => {
             cluster.not_running.insert(name.clone());
         }
-        Ok(Response::Status(_)) | Err(SendError::Unsupported) => {
-            cluster.unsupported.insert(name.clone());
-        }
-        _ => {
-            // A member that is too old still has the group's entries while it is paused or cut off, so its
-            // silence must not let the group start empty.
-            if node.router.epoch().is_none() && node.local.last_poll().too_old.contains(&name) {
-                cluster.unsupported.insert(name.clone());
-            }
-        }
+        _ => {}
     }
     if node.leases.released_by(&name).is_some() {
         cluster.released.insert(name.clone());

@@ -20,14 +20,9 @@ pub(super) enum Base<'a> {
     Layout(&'a Layout),
     /// An empty group: there has been no layout, or no node can show that its own is the latest.
     Empty,
-    /// A member runs a release that is too old. A round could lose its entries, so none may run.
-    TooOld,
 }
 
 pub(super) fn base(cluster: &ClusterStatus) -> Base<'_> {
-    if !cluster.unsupported.is_empty() {
-        return Base::TooOld;
-    }
     let held = cluster.answers.values().filter_map(|status| held_by(cluster, status));
     let epochs: BTreeSet<Epoch> = held.map(|held| held.epoch).collect();
     let mut newest_first = epochs.iter().rev().filter_map(|epoch| cluster.layouts.get(epoch));
@@ -98,9 +93,6 @@ fn is_witness(cluster: &ClusterStatus, status: &Status, layout: &Layout, gap: Op
 
 /// What this node must wait for before it may run a round; `None` if it may.
 pub(super) fn obstacle(cluster: &ClusterStatus, base: Base<'_>) -> Option<Obstacle> {
-    if base == Base::TooOld {
-        return Some(Obstacle::TooOld);
-    }
     if !cluster.view.unsettled().iter().all(|membership| has_majority(cluster, membership)) {
         return Some(Obstacle::NoMajority);
     }

@@ -37,9 +37,8 @@ pub(super) struct TargetChoice<'a> {
 impl TargetChoice<'_> {
     /// `desired`: the slots of the nodes that should hold entries.
     pub(super) fn choose(&self, desired: Vec<Slot>) -> Target {
-        let Some(MemoryStatus { copies: Some(copies @ 2..), may_evict, .. }) =
-            self.cluster.own().memory.filter(|_| !desired.is_empty())
-        else {
+        let MemoryStatus { copies, may_evict, .. } = self.cluster.own().memory;
+        let Some(copies @ 2..) = copies.filter(|_| !desired.is_empty()) else {
             return Target { slots: desired, shortage: None };
         };
         let nodes = desired.len();
@@ -133,11 +132,11 @@ impl TargetChoice<'_> {
     }
 
     fn memory(&self, slot: &Slot) -> Option<MemoryStatus> {
-        self.cluster.answers.get(&slot.name)?.memory
+        self.cluster.answers.get(&slot.name).map(|status| status.memory)
     }
 
     fn memories(&self) -> impl Iterator<Item = MemoryStatus> {
-        self.cluster.answers.values().filter_map(|status| status.memory)
+        self.cluster.answers.values().map(|status| status.memory)
     }
 }
 
@@ -150,13 +149,13 @@ mod tests {
     fn stays_vacant(used_percent: u64, may_evict: bool, is_scaled_down: bool) -> bool {
         let mut cluster = poll("abc", &[Event::Silent("c")]);
         for status in cluster.answers.values_mut() {
-            status.memory = Some(MemoryStatus {
+            status.memory = MemoryStatus {
                 used: Size { bytes: used_percent << 20, entries: 1 },
                 limit: Size { bytes: 100 << 20, entries: 1 << 30 },
                 copies: Some(2),
                 may_evict,
                 is_migration_stalled: false,
-            });
+            };
         }
         let mut current = slots("abc");
         current[2].has_failed = true;

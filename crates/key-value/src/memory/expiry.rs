@@ -10,7 +10,8 @@ use crate::memory::context::{Context, Custody};
 use crate::memory::removals::{Cause, InFlight, MAX_IN_FLIGHT, Nominations, Removals};
 use crate::wire::memory::LastUse;
 
-/// How long a backup that needs no memory waits for the primary's delete. A primary of release 0.3 sends none unasked.
+/// How long a backup that needs no memory waits for the primary's delete before it asks for one. The primary usually
+/// sends it unasked, unless its worker is behind.
 pub(super) const BACKUP_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The idle time of an expired entry. Any use of a live one is later, so a primary whose entry is live keeps it.

@@ -54,7 +54,7 @@ pub(super) enum Step {
     Pause(char),
     /// Ends the pause and the rounds.
     Resume,
-    /// This node does no background work. So a primary of release 0.3 deletes no expired entries unasked.
+    /// This node does no background work. So as a primary it deletes no expired entries unasked.
     StopWorker(char),
     Wait(Duration),
 }

@@ -1,8 +1,8 @@
 //! Compares a node's keys with their other replicas when it becomes a participant of a layout that keeps its entries.
 //!
 //! A joining node gets here, because it first activates a layout without itself. It lists the keys that it has, usually
-//! none. If a replica lacks one, the primary replicates it again. Nodes of the previous release send such lists too,
-//! and wait for the answers.
+//! none. If a replica lacks one, the primary replicates it again. Nodes of release 0.8 send such lists too, and wait
+//! for the answers.
 
 use std::collections::BTreeMap;
 

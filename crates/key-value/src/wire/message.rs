@@ -9,7 +9,7 @@ use groupcache_store::cache::Size;
 use groupcache_store::value::Key;
 use serde::{Deserialize, Serialize};
 
-use crate::layout::{Epoch, Instance, Layout, Protocol, Shortage};
+use crate::layout::{Epoch, Instance, Layout, Shortage};
 
 use crate::results::Summary;
 use crate::wire::codec::{self, UpdateFields};
@@ -45,9 +45,8 @@ pub(crate) enum Request {
     /// Reads a key, and asks to keep a hot copy.
     Borrow(Epoch, #[serde(with = "codec")] Key),
     List(Epoch, KeyRange),
-    /// Since protocol 2.
     ForwardWith(Forward, Hint),
-    /// Reads a key without its value. Since protocol 2.
+    /// Reads a key without its value.
     Summarize(#[serde(with = "codec")] Key),
 }
 
@@ -132,9 +131,7 @@ pub(crate) struct Status {
     pub(crate) entries: u64,
     /// Always 0. It keeps its position in the encoding.
     pub(crate) reserved: u32,
-    /// `None` from a node that lacks [`Protocol::V2`], and so is too old.
-    #[serde(skip)]
-    pub(crate) memory: Option<MemoryStatus>,
+    pub(crate) memory: MemoryStatus,
 }
 
 /// What planning needs to know about a node's memory.
@@ -152,32 +149,21 @@ pub(crate) struct MemoryStatus {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct StatusTrailer {
-    memory: MemoryStatus,
-    layouts: Vec<Option<LayoutTrailer>>,
-}
-
-#[derive(Serialize, Deserialize)]
 pub(crate) struct LayoutTrailer {
     shortage: Option<Shortage>,
 }
 
 impl Extended for Box<Status> {
-    type Trailer = StatusTrailer;
+    /// One for each layout. None is absent, but the option keeps its byte in the encoding.
+    type Trailer = Vec<Option<LayoutTrailer>>;
 
-    fn trailer(&self) -> Option<StatusTrailer> {
-        Some(StatusTrailer {
-            memory: self.memory?,
-            layouts: self.layouts.iter().map(Layout::trailer).collect(),
-        })
+    fn trailer(&self) -> Self::Trailer {
+        self.layouts.iter().map(|layout| Some(layout.trailer())).collect()
     }
 
-    fn extend(&mut self, trailer: StatusTrailer) {
-        self.memory = Some(trailer.memory);
-        for (layout, trailer) in self.layouts.iter_mut().zip(trailer.layouts) {
-            if let Some(trailer) = trailer {
-                layout.extend(trailer);
-            }
+    fn extend(&mut self, trailers: Self::Trailer) {
+        for (layout, trailer) in self.layouts.iter_mut().zip(trailers) {
+            layout.shortage = trailer.and_then(|trailer| trailer.shortage);
         }
     }
 }
@@ -185,12 +171,11 @@ impl Extended for Box<Status> {
 impl Extended for Layout {
     type Trailer = LayoutTrailer;
 
-    fn trailer(&self) -> Option<LayoutTrailer> {
-        (self.protocol == Protocol::V2).then_some(LayoutTrailer { shortage: self.shortage })
+    fn trailer(&self) -> LayoutTrailer {
+        LayoutTrailer { shortage: self.shortage }
     }
 
     fn extend(&mut self, trailer: LayoutTrailer) {
-        self.protocol = Protocol::V2;
         self.shortage = trailer.shortage;
     }
 }
@@ -258,7 +243,7 @@ pub(crate) enum Record {
     Invalidate(#[serde(with = "codec")] Key),
     /// Tells a listener of a committed write. `None`: it has missed some.
     Notice(#[serde(with = "codec")] Option<Key>, Option<CallId>),
-    /// A [`Record::Write`] whose value starts with the key's former one (O9). Since protocol 2.
+    /// A [`Record::Write`] whose value starts with the key's former one (O9).
     Amend {
         #[serde(with = "codec")]
         key: Key,

@@ -1,39 +1,25 @@
-//! The fields that statuses and layouts have gained since release 0.2.
+//! Fields that are encoded at the end of their message, and not with the struct that has them.
 //!
-//! They follow the released message, whose decoder ignores further bytes. Without them, the sender speaks
-//! version 1 of the protocol. Fields that end a message use `#[serde(with = "trailer")]`.
+//! Nodes of other releases expect them there. Fields that end a message use `#[serde(with = "trailer")]`.
 
 use serde::de::{DeserializeOwned, Deserializer};
 use serde::{Deserialize, Serialize, Serializer};
 
-/// A message whose derived encoding skips the newer fields.
+/// A message whose derived encoding skips the fields of its trailer.
 pub(crate) trait Extended: Serialize + DeserializeOwned {
     type Trailer: Serialize + DeserializeOwned;
 
-    fn trailer(&self) -> Option<Self::Trailer>;
+    fn trailer(&self) -> Self::Trailer;
 
     fn extend(&mut self, trailer: Self::Trailer);
 }
 
 pub(crate) fn serialize<T: Extended, S: Serializer>(message: &T, to: S) -> Result<S::Ok, S::Error> {
-    match message.trailer() {
-        Some(trailer) => (message, trailer).serialize(to),
-        None => message.serialize(to),
-    }
+    (message, message.trailer()).serialize(to)
 }
 
 pub(crate) fn deserialize<'de, T: Extended, D: Deserializer<'de>>(from: D) -> Result<T, D::Error> {
-    let (mut message, IfPresent(trailer)) = <(T, IfPresent<T::Trailer>)>::deserialize(from)?;
-    if let Some(trailer) = trailer {
-        message.extend(trailer);
-    }
+    let (mut message, trailer) = <(T, T::Trailer)>::deserialize(from)?;
+    message.extend(trailer);
     Ok(message)
-}
-
-struct IfPresent<T>(Option<T>);
-
-impl<'de, T: Deserialize<'de>> Deserialize<'de> for IfPresent<T> {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        Ok(IfPresent(T::deserialize(from).ok()))
-    }
 }

@@ -42,8 +42,7 @@ pub(crate) enum Failure {
 impl Failure {
     pub(crate) fn into_error(self, node: &Node, key: &Key) -> RemoveError {
         let reason = match self {
-            Failure::NotReady => return node.not_ready_error(),
-            Failure::Expired => return RemoveError::NotReady,
+            Failure::NotReady | Failure::Expired => return RemoveError::NotReady,
             Failure::TimedOut => "timed out waiting for the key's replicas; nothing was changed",
             Failure::Unknown => "outcome unknown: the write may have been applied",
         };
@@ -178,11 +177,7 @@ async fn send(
         }
         // The command has not reached the primary.
         Err(
-            SendError::NotConnected
-            | SendError::NotRunning
-            | SendError::Refused
-            | SendError::UnknownGroup
-            | SendError::Unsupported,
+            SendError::NotConnected | SendError::NotRunning | SendError::Refused | SendError::UnknownGroup,
         ) => {
             node.suspect(&hop.member().name);
             Reply::NotApplied

@@ -376,7 +376,6 @@ fn large_reply(
     if !is_cached {
         ticket = parked.park(reply, unsent.buffer_reservation(group, bytes));
         notice.ticket = ticket.as_ref().map_or(0, Ticket::number);
-        notice.fits_large_stream = false;
     }
     FinalReply { reply: Reply::Large(notice), permit: None, ticket }
 }

@@ -167,7 +167,7 @@ impl NodeControl {
     }
 }
 
-/// False for an empty address, and for 0.0.0.0 or `[::]`, which nodes of earlier releases announce.
+/// False for an empty address, and for 0.0.0.0 or `[::]`, which a node announces if it is told to advertise that.
 fn is_callable(address: &str) -> bool {
     let is_unspecified = address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified());
     !address.is_empty() && !is_unspecified

@@ -14,7 +14,7 @@ use groupcache_proto::convert;
 use groupcache_ring::{Member, Snapshot};
 use groupcache_tls::reloader::Reloader;
 use tokio::time::{Instant, sleep, timeout};
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 
 use crate::join::Join;
 use crate::peers::links::connect;
@@ -138,9 +138,6 @@ async fn declare(
 async fn call<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, PeerError> {
     match timeout(CALL_TIMEOUT, call).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
-        Ok(Err(status)) if status.code() == Code::Unimplemented => {
-            Err(PeerError::Refused("its release is older than 0.5".into()))
-        }
         Ok(Err(status)) => Err(peer_error(&status)),
         Err(_) => Err(PeerError::DeadlineExceeded),
     }

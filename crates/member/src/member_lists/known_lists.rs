@@ -83,7 +83,7 @@ impl KnownLists {
         if let Some(other) = self.others.get_mut(&theirs.hash) {
             other.note_running(&report.node, now);
         } else if theirs.hash == self.own.hash && report.complete {
-            self.note_complete(now);
+            self.complete_from = self.complete_from.min(now);
         }
     }
 
@@ -104,11 +104,6 @@ impl KnownLists {
             other.advance(now);
             other.running.remove(node);
         }
-    }
-
-    /// Records that an older member has passed on what it knows.
-    pub(super) fn note_complete(&mut self, now: Instant) {
-        self.complete_from = self.complete_from.min(now);
     }
 
     pub(super) fn begin_round(&self, now: Instant) -> ListRound {

@@ -1,13 +1,10 @@
 //! Fetches the keys of a batch that a peer has cached, in one message on the stream for small calls.
 
-use std::sync::atomic::Ordering;
-
 use groupcache_group::peer::{Answer, FetchCachedRequest, PeerError, Reply};
 use groupcache_memory::budget::{GroupId, IfLate};
 use groupcache_proto::cluster as wire;
 use groupcache_proto::cluster::exchange_response::Answer as StreamAnswer;
 use groupcache_ring::Version;
-use tonic::Code;
 
 use crate::peers::MARGIN;
 use crate::peers::exchange::unexpected_answer;
@@ -31,15 +28,11 @@ async fn ask(to: &Target<'_>, request: &FetchCachedRequest) -> Result<Reply, Pee
     let message: wire::FetchCachedRequest = to.message(MARGIN, request);
     match to.link.exchange.fetch(&slot, message.into_call(), to.local.idle_timeout, to.deadline).await? {
         StreamAnswer::FetchCached(answer) => to.read_answer::<wire::FetchCachedRequest>(answer),
-        StreamAnswer::Failure(failure) if Code::from(failure.code) == Code::Unimplemented => {
-            to.link.lacks_fetch_cached.store(true, Ordering::Relaxed);
-            Ok(no_hits())
-        }
         other => Err(unexpected_answer(other)),
     }
 }
 
 /// The reply that leaves all keys to ordinary fetches.
-pub(super) fn no_hits() -> Reply {
+fn no_hits() -> Reply {
     Reply { version: Version::PROVISIONAL, answer: Answer::FetchCached(Vec::new()) }
 }

@@ -108,18 +108,16 @@ async fn fetch_separately(
     mut large: wire::Large,
 ) -> Result<Fetched, PeerError> {
     let _permit = acquire(&to.link.call_permits, to.deadline).await?;
-    if large.fits_large_stream || (1..=MAX_MEDIUM_BYTES).contains(&(large.value_bytes as usize)) {
+    if large.value_bytes as usize <= MAX_MEDIUM_BYTES {
         match fetch_again(to, request, ValueSize::Medium, large.ticket).await? {
             StreamAnswer::Large(grown) => large = grown,
             answer => return read_answer(to, answer),
         }
     }
     // The peer reads a stream's next call only after it has written the last value, so it could neither reject a
-    // backlog there nor see cancellations. The excess therefore takes a gRPC call, as do the values of releases before
-    // 0.6.
-    if large.value_bytes > 0
-        && let Ok(_bytes) =
-            to.link.large_fetch_bytes.try_acquire_many(large.value_bytes.min(MAX_BULK_BYTES as u32))
+    // backlog there nor see cancellations. The excess therefore takes a gRPC call.
+    if let Ok(_bytes) =
+        to.link.large_fetch_bytes.try_acquire_many(large.value_bytes.min(MAX_BULK_BYTES as u32))
     {
         return read_answer(to, fetch_again(to, request, ValueSize::Large, large.ticket).await?);
     }

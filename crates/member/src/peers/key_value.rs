@@ -6,7 +6,6 @@ use groupcache_proto::cluster::exchange_response::Answer as StreamAnswer;
 use groupcache_ring::Version;
 use tokio::sync::SemaphorePermit;
 use tokio::time::timeout_at;
-use tonic::Code;
 
 use crate::peers::exchange::{Priority, unexpected_answer};
 use crate::peers::links::MAX_BULK_BYTES;
@@ -35,10 +34,6 @@ pub(super) async fn send(to: &Target<'_>, request: &KeyValueRequest) -> Result<R
     let message: wire::KeyValueRequest = to.message(MARGIN, request);
     match to.link.exchange.ask_with(priority, message.into_call(), to.deadline).await {
         Ok(StreamAnswer::KeyValue(answer)) => to.read_answer::<wire::KeyValueRequest>(answer),
-        // As a mere failure, this would let the group start empty although the old node has its entries.
-        Ok(StreamAnswer::Failure(failure)) if Code::from(failure.code) == Code::Unimplemented => {
-            without_body(KeyValueAnswer::Unsupported)
-        }
         Ok(other) => Err(unexpected_answer(other)),
         Err(StreamError::ConnectionRefused) => without_body(KeyValueAnswer::NotRunning),
         Err(StreamError::NotConnected(_)) => without_body(KeyValueAnswer::NotConnected),

@@ -57,8 +57,6 @@ pub(super) struct Link {
     pub(super) client: ClusterServiceClient<Channel>,
     /// True once `client` has answered a FetchMany. The first one may take longer.
     pub(super) has_answered_many: AtomicBool,
-    /// True once the process has refused a FetchCached, as releases before 0.8 do.
-    pub(super) lacks_fetch_cached: AtomicBool,
     /// A separate connection for large values, which would delay other calls.
     pub(super) bulk: ClusterServiceClient<Channel>,
     /// It shares the connection of `client`.
@@ -67,8 +65,6 @@ pub(super) struct Link {
     pub(super) members: MembersServiceClient<Channel>,
     /// It shares the connection of `bulk`.
     pub(super) relay: RelayServiceClient<Channel>,
-    /// True once the process has accepted a relay, which older releases do not.
-    pub(super) has_relayed: AtomicBool,
     pub(super) relay_permits: RelayPermits,
     pub(super) exchange: Exchange,
     pub(super) breaker: Arc<Breaker>,
@@ -149,11 +145,9 @@ impl Link {
             client: cluster_client(channel.clone()),
             members: MembersServiceClient::new(channel.clone()),
             handoff: HandoffServiceClient::new(channel),
-            lacks_fetch_cached: AtomicBool::new(false),
             has_answered_many: AtomicBool::new(false),
             bulk: cluster_client(bulk.clone()),
             relay: RelayServiceClient::new(bulk).max_decoding_message_size(MAX_MESSAGE_BYTES),
-            has_relayed: AtomicBool::new(false),
             relay_permits: RelayPermits::default(),
             breaker,
             detector,

@@ -6,7 +6,7 @@ use std::{io, iter};
 use futures::future::BoxFuture;
 use groupcache_proto::cluster::{CompareListsRequest, ListReport};
 use groupcache_ring::Member;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use crate::member_lists::{ListAnswer, ListClient};
 use crate::peers::PeerClient;
@@ -20,7 +20,6 @@ impl ListClient for PeerClient {
                 Ok(response) => {
                     response.into_inner().report.map_or(ListAnswer::NotRunning, ListAnswer::Report)
                 }
-                Err(status) if status.code() == Code::Unimplemented => ListAnswer::Unsupported,
                 Err(status) if is_connection_refused(&status) => ListAnswer::NotRunning,
                 Err(_) => ListAnswer::Silent,
             }

@@ -1,6 +1,5 @@
 //! Fetches keys that this node's clients can load, and relays the owner's loads to them.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -28,10 +27,8 @@ pub(super) async fn fetch_or_relay(
     to: &Target<'_>,
     request: RelayRequest,
 ) -> Result<Vec<FetchOutcome>, PeerError> {
-    // Most keys are hits, for which a plain fetch is much cheaper. But an older owner has no loader for the group, and
-    // its failure would look like a getter's.
+    // Most keys are hits, for which a plain fetch is much cheaper.
     if let [key] = &request.fetch.keys[..]
-        && to.link.has_relayed.load(Ordering::Relaxed)
         && let Some(reply) =
             quick_fetch(to, &FetchRequest { key: key.clone(), options: request.fetch.options }).await
     {
@@ -71,7 +68,6 @@ async fn relay(to: &Target<'_>, request: RelayRequest) -> Result<Vec<FetchOutcom
     let mut client = to.link.relay.clone();
     let responses =
         to.link.detector.receive(client.relay(messages), idle_timeout, to.deadline).await?.into_inner();
-    to.link.has_relayed.store(true, Ordering::Relaxed);
     let mut parts = RelayStream::spawn(request.loader, responses, results, permit);
     let outcomes = read_outcomes(to, &mut parts).await;
     if outcomes.is_err() {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use groupcache_group::peer::{self, PeerError, Reply, Request};
+use groupcache_group::peer::{self, PeekRequest, PeerError, Reply, Request};
 use groupcache_memory::working_memory::{Charge, Purpose};
 use groupcache_proto::cluster as wire;
 use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
@@ -46,7 +46,7 @@ pub(super) async fn send(to: &Target<'_>, request: Request) -> Result<Reply, Pee
         }
         Request::Peek(request) => {
             let _permit = acquire(call_permits, to.deadline).await?;
-            over_stream::<wire::PeekRequest>(to, &request).await
+            peek(to, &request).await
         }
         Request::PeekMany(request) => {
             let _permit = acquire(call_permits, to.deadline).await?;
@@ -68,17 +68,19 @@ pub(super) async fn purge(to: &Target<'_>, call: &PurgeCall) -> Result<Reply, Pe
     over_stream::<wire::PurgeRequest>(to, call).await
 }
 
-/// Sends a request over a stream, and again as a separate call if the response is large enough to delay others.
-async fn over_stream<M: StreamMessage + MethodMessage>(
-    to: &Target<'_>,
-    request: &M::Request,
-) -> Result<Reply, PeerError> {
+async fn over_stream<M: StreamMessage>(to: &Target<'_>, request: &M::Request) -> Result<Reply, PeerError> {
     let message: M = to.message(MARGIN, request);
+    read_answer::<M>(to, to.link.exchange.ask(message.into_call(), to.deadline).await?)
+}
+
+/// Peeks over a stream, and again with a separate call if the value is large enough to delay others.
+async fn peek(to: &Target<'_>, request: &PeekRequest) -> Result<Reply, PeerError> {
+    let message: wire::PeekRequest = to.message(MARGIN, request);
     match to.link.exchange.ask(message.into_call(), to.deadline).await? {
         Answer::Large(_) => {}
-        answer => return read_answer::<M>(to, answer),
+        answer => return read_answer::<wire::PeekRequest>(to, answer),
     }
-    Box::pin(by_method::<M>(to, &to.link.bulk, request)).await
+    Box::pin(by_method::<wire::PeekRequest>(to, &to.link.bulk, request)).await
 }
 
 fn read_answer<M: StreamMessage>(to: &Target<'_>, answer: Answer) -> Result<Reply, PeerError> {

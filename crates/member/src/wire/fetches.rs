@@ -17,7 +17,7 @@ use tonic::Status;
 use crate::wire::handoff::{key, keys};
 use crate::wire::metadata::{status_from_wire, status_to_wire};
 use crate::wire::{
-    Head, MAX_MEDIUM_BYTES, MAX_SMALL_BYTES, RequestMessage, invalid, item_from_wire, item_to_wire, millis,
+    Head, MAX_SMALL_BYTES, RequestMessage, invalid, item_from_wire, item_to_wire, millis,
     not_found_from_wire, not_found_to_wire,
 };
 
@@ -175,7 +175,7 @@ pub(crate) fn response(version: Option<Version>, outcome: FetchOutcome, now: Ins
 /// The notice for a large value that is cached.
 pub(crate) fn large_notice(bytes: usize, hit: bool) -> wire::Large {
     let value_bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-    wire::Large { ticket: 0, hit, fits_large_stream: bytes <= MAX_MEDIUM_BYTES, value_bytes }
+    wire::Large { ticket: 0, hit, value_bytes }
 }
 
 /// Converts an owner's response. `None` for a keepalive: the response is still to come.

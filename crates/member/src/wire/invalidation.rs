@@ -20,7 +20,6 @@ use groupcache_ring::snapshot::MAX_MEMBERS;
 use tokio::time::Instant;
 use tonic::Status;
 
-use crate::cluster::TOO_OLD;
 use crate::configuration::MAX_PURGE_TIMEOUT;
 use crate::wire::MAX_KEYS;
 use crate::wire::handoff::{any_key, key};
@@ -105,14 +104,12 @@ impl RequestMessage for wire::PurgeRequest {
             PurgeCall::ReleaseLease(Resume { secret, attempt }) => {
                 let lease =
                     wire::ClientLease { secret: Bytes::copy_from_slice(&secret.0), attempt: *attempt };
-                // A node that was rolled back since it granted the lease takes this for a query.
                 wire::PurgeRequest { round: QUERY_ROUND, release: Some(lease), ..empty }
             }
         }
     }
 
     fn into_request(self, _: Instant) -> Result<(Head, PurgeCall), Status> {
-        let key_count = self.keys.len();
         let what = target_from_wire(self.whole_group, self.keys, self.tags, self.prefixes)?;
         let id = RemoveId(self.purge_id);
         let round = if self.round > 1 { PurgeRound::Second } else { PurgeRound::First };
@@ -122,8 +119,6 @@ impl RequestMessage for wire::PurgeRequest {
             PurgeCall::ReleaseLease(Resume { secret: LeaseSecret(secret), attempt })
         } else if self.round == QUERY_ROUND && is_empty {
             PurgeCall::ClientCopies(ClientCopiesRequest { id })
-        } else if self.change.is_some() {
-            return Err(Status::failed_precondition(TOO_OLD));
         } else {
             PurgeCall::Purge(PurgeRequest {
                 what,
@@ -133,8 +128,7 @@ impl RequestMessage for wire::PurgeRequest {
                 round,
                 placement: self.placement.map(PlacementId),
                 absent: absent_from_wire(self.absent, self.fence_ms)?,
-                // Older releases omit this field, so assume that a single-key purge may belong to a Set.
-                store_follows: self.store_follows.unwrap_or(key_count == 1),
+                store_follows: self.store_follows.unwrap_or_default(),
             })
         };
         Ok((Head { caller: self.caller, group: self.group, deadline_ms: None }, call))
@@ -147,12 +141,13 @@ impl RequestMessage for wire::PurgeRequest {
             PurgeAnswer::ReleaseLease => wire::PurgeResponse::default(),
         };
         let version = Some(convert::version_to_wire(version));
-        wire::PurgeResponse { version, is_latest: Some(false), ..response }
+        wire::PurgeResponse { version, ..response }
     }
 
     /// A response does not say what it answers, so it is read as the answer to a purge; see [`as_client_copies`].
     fn read_answer(response: wire::PurgeResponse, _: Instant) -> Option<Reply<PurgeAnswer>> {
-        let outcome = if response.refused && !response.holds {
+        // Release 0.8 also sets `refused` while its clients hold copies.
+        let outcome = if response.refused && response.client_copies.is_none() {
             PurgeOutcome::UnknownGroup
         } else {
             PurgeOutcome::Purged(PurgeReport {
@@ -232,15 +227,12 @@ fn outcome_to_wire(outcome: PurgeOutcome) -> wire::PurgeResponse {
             marked_keys: report.marked.map(|keys| keys.0.to_vec()).unwrap_or_default(),
             generation: report.generation,
             barred: report.fenced,
-            knows_tags: true,
-            checks_basis: true,
             ..copies_to_wire(report.clients)
         },
         PurgeOutcome::UnknownGroup => wire::PurgeResponse { refused: true, ..Default::default() },
     }
 }
 
-/// Release 0.7 reads only `refused`, `holds` and `highest`, and would otherwise succeed while clients hold copies.
 fn copies_to_wire(copies: ClientCopies) -> wire::PurgeResponse {
     let none = wire::PurgeResponse::default();
     let rounded_up = |time| millis(time).saturating_add(1);
@@ -249,36 +241,23 @@ fn copies_to_wire(copies: ClientCopies) -> wire::PurgeResponse {
         ClientCopies::Held(time, keys) => wire::PurgeResponse {
             client_copies: Some(WireCopies::ClientsMs(rounded_up(time))),
             held_keys: keys.0.to_vec(),
-            refused: true,
-            holds: true,
-            highest: rounded_up(time),
             ..none
         },
         ClientCopies::OfPredecessor(time) => wire::PurgeResponse {
             client_copies: Some(WireCopies::PredecessorClientsMs(rounded_up(time))),
-            highest: rounded_up(time),
             ..none
         },
     }
 }
 
 fn copies_from_wire(response: &wire::PurgeResponse) -> ClientCopies {
-    match response.client_copies.or_else(|| copies_in_old_fields(response)) {
+    match response.client_copies {
         None => ClientCopies::Dropped,
         Some(WireCopies::ClientsMs(ms)) => {
             let keys = response.held_keys[..].try_into().map_or(KeyPositions::ALL, KeyPositions);
             ClientCopies::Held(Duration::from_millis(ms), keys)
         }
         Some(WireCopies::PredecessorClientsMs(ms)) => ClientCopies::OfPredecessor(Duration::from_millis(ms)),
-    }
-}
-
-/// Release 0.7 sends only these.
-fn copies_in_old_fields(response: &wire::PurgeResponse) -> Option<WireCopies> {
-    match response.highest {
-        0 => None,
-        ms if response.holds => Some(WireCopies::ClientsMs(ms)),
-        ms => Some(WireCopies::PredecessorClientsMs(ms)),
     }
 }
 

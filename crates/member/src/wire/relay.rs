@@ -114,8 +114,7 @@ pub(crate) fn token_error_to_wire(error: TokenError) -> Status {
 
 pub(crate) fn token_error_from_wire(status: &Status) -> TokenError {
     match status.code() {
-        // A process of an older release has replaced the issuer.
-        Code::FailedPrecondition | Code::Unimplemented => TokenError::Expired,
+        Code::FailedPrecondition => TokenError::Expired,
         Code::InvalidArgument => TokenError::Foreign,
         _ => TokenError::IssuerUnreachable,
     }

@@ -6,10 +6,12 @@ use groupcache_group::metadata::{Metadata, TimeLimits};
 use groupcache_group::named::GroupName;
 use groupcache_group::peer::{
     ClientCopies, ClientCopiesRequest, FetchOutcome, HeartbeatOutcome, HeartbeatReply, KeyPositions,
-    LogCursor, LogPage, LoggedPurge, PurgeOutcome, PurgeReport, PurgeTarget, RemoveId,
+    LogCursor, LogPage, LoggedPurge, PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget,
+    RemoveId,
 };
 use groupcache_group::selector::Selector;
 use groupcache_group::value::Key;
+use groupcache_proto::cluster::purge_response::ClientCopies::{ClientsMs, PredecessorClientsMs};
 use groupcache_ring::Version;
 use proptest::prelude::*;
 
@@ -77,51 +79,60 @@ async fn times_beyond_the_clock_are_accepted() {
     assert!(!entry.is_expired(Instant::now()) && entry.loaded <= Instant::now());
 }
 
-/// Nodes of an older release do not say whether a purge belongs to a Set. Its record must stay until the value comes.
+/// Without the field, release 0.8 assumes that the purge of a single key belongs to a Set.
 #[tokio::test(start_paused = true)]
-async fn a_purge_of_one_key_by_an_older_node_may_belong_to_a_set() {
-    let read = |keys: &[&'static str], store_follows| {
-        let keys = keys.iter().map(|key| Bytes::from_static(key.as_bytes())).collect();
-        let message = wire::PurgeRequest { keys, store_follows, ..Default::default() };
-        let PurgeCall::Purge(purge) = message.into_request(Instant::now()).unwrap().1 else {
+async fn a_purge_says_whether_a_store_follows() {
+    for store_follows in [false, true] {
+        let purge = PurgeRequest {
+            what: PurgeTarget::Keys([Key::new("k", 10).unwrap()].into()),
+            window: Duration::from_secs(1),
+            source_version: None,
+            id: RemoveId(7),
+            round: PurgeRound::First,
+            store_follows,
+            placement: None,
+            absent: None,
+        };
+        let head = Head { caller: None, group: "g".into(), deadline_ms: None };
+        let sent = wire::PurgeRequest::new(head, &PurgeCall::Purge(purge), Instant::now());
+        assert_eq!(sent.store_follows, Some(store_follows));
+        let PurgeCall::Purge(received) = sent.into_request(Instant::now()).unwrap().1 else {
             panic!("not a purge");
         };
-        purge.store_follows
-    };
-    assert!(read(&["a"], None) && !read(&["a", "b"], None));
-    assert!(read(&["a"], Some(true)) && !read(&["a"], Some(false)));
+        assert_eq!(received.store_follows, store_follows);
+    }
 }
 
-/// Nodes of release 0.4 send and expect exactly these fields.
+fn outcome_of(response: wire::PurgeResponse) -> PurgeOutcome {
+    match wire::PurgeRequest::read_answer(response, Instant::now()).unwrap().answer {
+        PurgeAnswer::Purge(ack) => ack.outcome,
+        _ => panic!("not the answer to a purge"),
+    }
+}
+
+fn purged(clients: ClientCopies) -> PurgeOutcome {
+    PurgeOutcome::Purged(PurgeReport { clients, ..PurgeReport::default() })
+}
+
 #[tokio::test(start_paused = true)]
 async fn answers_to_purges_keep_their_encoding() {
     let time = Duration::from_millis(40);
-    let purged = |clients| {
-        let report = PurgeReport { clients, ..PurgeReport::default() };
-        PurgeAnswer::Purge(PurgeOutcome::Purged(report).into())
-    };
-    // The answer, and the fields `refused`, `holds`, `highest` and `knows_tags`.
+    let held = ClientCopies::Held(time, KeyPositions::ALL);
+    let ack = |outcome: PurgeOutcome| PurgeAnswer::Purge(outcome.into());
+    // The answer, and the fields `refused` and `client_copies`.
     let cases = [
-        (purged(ClientCopies::Dropped), (false, false, 0, true)),
-        (purged(ClientCopies::Held(time, KeyPositions::ALL)), (true, true, 41, true)),
-        (purged(ClientCopies::OfPredecessor(time)), (false, false, 41, true)),
-        (PurgeAnswer::Purge(PurgeOutcome::UnknownGroup.into()), (true, false, 0, false)),
-        (PurgeAnswer::ClientCopies(ClientCopies::Dropped), (false, false, 0, false)),
-        (PurgeAnswer::ClientCopies(ClientCopies::Held(time, KeyPositions::ALL)), (true, true, 41, false)),
+        (ack(purged(ClientCopies::Dropped)), (false, None)),
+        (ack(purged(held)), (false, Some(ClientsMs(41)))),
+        (ack(purged(ClientCopies::OfPredecessor(time))), (false, Some(PredecessorClientsMs(41)))),
+        (ack(PurgeOutcome::UnknownGroup), (true, None)),
+        (PurgeAnswer::ClientCopies(ClientCopies::Dropped), (false, None)),
+        (PurgeAnswer::ClientCopies(held), (false, Some(ClientsMs(41)))),
     ];
     for (answer, expected) in cases {
         let reply = Reply { version: Version::new(1, 1), answer };
         let sent = wire::PurgeRequest::new_answer(reply, Instant::now());
-        assert_eq!((sent.refused, sent.holds, sent.highest, sent.knows_tags), expected);
-        assert_eq!((sent.checks_basis, sent.is_latest), (sent.knows_tags, Some(false)));
+        assert_eq!((sent.refused, sent.client_copies), expected);
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_write_of_a_release_that_is_too_old_is_refused_with_advice() {
-    let sent = wire::PurgeRequest { change: Some(wire::Change::default()), ..Default::default() };
-    let Err(status) = sent.into_request(Instant::now()) else { panic!("it was taken for a purge") };
-    assert!(status.message().contains("upgrade one release at a time"), "{status}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -138,28 +149,26 @@ async fn a_node_that_does_not_name_the_held_keys_may_hold_all() {
     for (held_keys, expected) in [(vec![], KeyPositions::ALL), (vec![5, 0, 0, 1], KeyPositions([5, 0, 0, 1]))]
     {
         let sent =
-            wire::PurgeResponse { refused: true, holds: true, highest: 40, held_keys, ..Default::default() };
-        let answer = wire::PurgeRequest::read_answer(sent, Instant::now()).unwrap().answer;
-        let PurgeAnswer::Purge(ack) = answer else { panic!("not the answer to a purge") };
-        let clients = ClientCopies::Held(Duration::from_millis(40), expected);
-        assert_eq!(ack.outcome, PurgeOutcome::Purged(PurgeReport { clients, ..PurgeReport::default() }));
+            wire::PurgeResponse { client_copies: Some(ClientsMs(40)), held_keys, ..Default::default() };
+        assert_eq!(outcome_of(sent), purged(ClientCopies::Held(Duration::from_millis(40), expected)));
     }
 }
 
-/// Catches: a Remove that succeeds early beside a release that sends only one of the two forms.
+/// Catches: a Remove that fails while the clients of a node of release 0.8 hold copies.
 #[tokio::test(start_paused = true)]
-async fn the_copies_of_clients_are_read_from_the_old_fields_or_the_new_ones() {
+async fn a_purge_counts_as_refused_only_without_copies_of_clients() {
     let time = Duration::from_millis(40);
-    let read = |sent| match wire::PurgeRequest::read_answer(sent, Instant::now()).unwrap().answer {
-        PurgeAnswer::Purge(ack) => ack.outcome,
-        _ => panic!("not the answer to a purge"),
-    };
-    for copies in [ClientCopies::Held(time, KeyPositions([5, 0, 0, 1])), ClientCopies::OfPredecessor(time)] {
-        let reply = Reply { version: Version::new(1, 1), answer: PurgeAnswer::ClientCopies(copies) };
-        let both = wire::PurgeRequest::new_answer(reply, Instant::now());
-        let old = wire::PurgeResponse { client_copies: None, ..both.clone() };
-        let new = wire::PurgeResponse { refused: false, holds: false, highest: 0, ..both };
-        assert_eq!(read(old), read(new));
+    let cases = [
+        (true, None, PurgeOutcome::UnknownGroup),
+        (true, Some(ClientsMs(40)), purged(ClientCopies::Held(time, KeyPositions::ALL))),
+        (false, Some(PredecessorClientsMs(40)), purged(ClientCopies::OfPredecessor(time))),
+        (false, None, purged(ClientCopies::Dropped)),
+    ];
+    for (refused, client_copies, expected) in cases {
+        assert_eq!(
+            outcome_of(wire::PurgeResponse { refused, client_copies, ..Default::default() }),
+            expected
+        );
     }
 }
 
@@ -221,9 +230,9 @@ async fn values_and_negative_entries_keep_their_metadata() {
     }
 }
 
-/// An older node drops the tags of the entries that it loads or passes on.
+/// The entries of Go processes have no known tags.
 #[tokio::test(start_paused = true)]
-async fn the_tags_of_an_entry_from_an_older_node_are_unknown_at_every_later_node() {
+async fn unknown_tags_stay_unknown_at_every_later_node() {
     let now = Instant::now();
     for item in [item_from_wire(wire::Entry::default(), now), not_found_from_wire(Default::default(), now)] {
         let passed_on = answered::<wire::PeekRequest>(Some(item)).unwrap();

@@ -197,13 +197,13 @@ fn the_coordinator_serves_holds_entries_and_reaches_the_most_others() {
 
 /// A group with two copies, whose nodes are full to this percentage.
 fn filled<const PERCENT: u64>(status: &mut Status) {
-    status.memory = Some(MemoryStatus {
+    status.memory = MemoryStatus {
         used: Size { bytes: PERCENT << 20, entries: 1 },
         limit: Size { bytes: 100 << 20, entries: 1 << 30 },
         copies: Some(2),
         may_evict: true,
         is_migration_stalled: false,
-    });
+    };
 }
 
 #[test]
@@ -215,7 +215,7 @@ fn e5_a_slot_stays_vacant_while_its_copies_do_not_fit() {
         before.current[3].has_failed = true;
         before.target = slots("abc");
     });
-    let stalled = survivors(|status| status.memory.as_mut().unwrap().is_migration_stalled = true);
+    let stalled = survivors(|status| status.memory.is_migration_stalled = true);
     let has_replacement =
         LaidOut(|before| before.shortage = Some(Shortage { nodes: 3, cause: Absence::Failure }));
     assert_plans(
@@ -231,7 +231,7 @@ fn e5_a_slot_stays_vacant_while_its_copies_do_not_fit() {
             ("then the vacancy", &[full, has_replacement, Silent("c")], "ab(c)d -> abd"),
         ],
     );
-    let forbids = survivors(|status| status.memory.as_mut().unwrap().may_evict = false);
+    let forbids = survivors(|status| status.memory.may_evict = false);
     assert_plans(
         Intent::ScaleDown,
         &[

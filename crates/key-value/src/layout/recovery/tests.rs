@@ -6,14 +6,13 @@ use super::*;
 use crate::layout::fixtures::Event::{self, *};
 use crate::layout::fixtures::{SECOND, epoch, poll};
 
-use Recovered::{Blocked, Continues, StartsEmpty};
+use Recovered::{Continues, StartsEmpty};
 
 #[derive(Debug, PartialEq)]
 enum Recovered {
     /// The layout with this number.
     Continues(u64),
     StartsEmpty,
-    Blocked,
 }
 
 fn assert_bases(members: &str, cases: &[(&str, &[Event], Recovered)]) {
@@ -21,7 +20,6 @@ fn assert_bases(members: &str, cases: &[(&str, &[Event], Recovered)]) {
         let recovered = match base(&poll(members, events)) {
             Base::Layout(layout) => Continues(layout.epoch.number),
             Base::Empty => StartsEmpty,
-            Base::TooOld => Blocked,
         };
         assert_eq!(recovered, *expected, "{members}: {case}");
     }
@@ -113,19 +111,6 @@ fn l3_a_pending_layout_counts_unless_it_cannot_have_been_activated() {
 fn l3_a_node_with_a_later_layout_is_no_witness_for_an_earlier_one() {
     let events = [Installed("bc", "bc"), Activated("bc"), Expired("ab", 10), Restarted("c", 1)];
     assert_bases("abc", &[("neither layout has two witnesses", &events, StartsEmpty)]);
-}
-
-#[test]
-fn a_member_that_is_too_old_blocks_all_rounds() {
-    let new = Restarted("abc", 1);
-    assert_bases(
-        "abc",
-        &[
-            ("the others are new", &[new, Unsupported("c")], Blocked),
-            ("it joins", &[Unsupported("c")], Blocked),
-        ],
-    );
-    assert_obstacles("abc", &[("before any other obstacle", &[Unsupported("bc")], Some(Obstacle::TooOld))]);
 }
 
 #[test]

@@ -5,6 +5,7 @@ use groupcache_ring::hash::xxh64;
 use groupcache_store::metadata::Metadata;
 
 use super::*;
+use crate::layout::Absence;
 use crate::wire::codec::{decode, encode};
 
 fn requests() -> Vec<Request> {
@@ -26,7 +27,7 @@ fn requests() -> Vec<Request> {
     let others = [
         Request::Replicate(Batch { epoch, sender: 2, first: 1, delivered: 3, records }),
         Request::Prepare(epoch, Preparation::Switch),
-        Request::Install(Layout { protocol: Protocol::V1, ..Layout::alone("a", epoch) }),
+        Request::Install(Layout::alone("a", epoch)),
         Request::Decide(id, Some(value), 7),
         Request::List(epoch, KeyRange { from: 1, limit: 2, prefixes: vec!["k".into()] }),
     ];
@@ -56,25 +57,32 @@ fn messages_decode_to_what_was_encoded() {
 }
 
 #[test]
-fn newer_fields_follow_the_released_message() {
-    let shortage = Some(Shortage { nodes: 3, cause: crate::layout::Absence::Stop });
-    let new = Layout { shortage, ..Layout::alone("a", Epoch::default()) };
-    let old = Layout { protocol: Protocol::V1, shortage: None, ..new.clone() };
-    let install = Request::Install(new.clone());
-    assert!(encode(&install).starts_with(&encode(&Request::Install(old.clone()))));
+fn the_shortages_of_layouts_end_the_message() {
+    let complete = Layout::alone("a", Epoch::default());
+    let short = Layout { shortage: Some(Shortage { nodes: 3, cause: Absence::Stop }), ..complete.clone() };
+    let install = Request::Install(short.clone());
+    assert!(encode(&install).ends_with(&[1, 3, 0]));
     assert_eq!(decode(&encode(&install)), Some(install));
 
-    let status =
-        |layouts, memory| Response::Status(Box::new(Status { layouts, memory, ..Status::default() }));
-    let newer = status(vec![old.clone(), new], Some(MemoryStatus::default()));
-    assert!(encode(&newer).starts_with(&encode(&status(vec![old.clone(), old], None))));
-    assert_eq!(decode(&encode(&newer)), Some(newer));
+    let memory = MemoryStatus {
+        used: Size { bytes: 4, entries: 5 },
+        limit: Size { bytes: 6, entries: 7 },
+        copies: Some(2),
+        may_evict: true,
+        is_migration_stalled: false,
+    };
+    let status = Status { layouts: vec![complete, short], memory, ..Status::default() };
+    let status = Response::Status(Box::new(status));
+    let memory_bytes = [4, 5, 6, 7, 1, 2, 1, 0];
+    let shortage_bytes = [2, 1, 0, 1, 1, 3, 0];
+    assert!(encode(&status).ends_with(&[&memory_bytes[..], &shortage_bytes].concat()));
+    assert_eq!(decode(&encode(&status)), Some(status));
 }
 
 /// If this fails, nodes of neighboring releases no longer understand each other.
 #[test]
 fn the_encoding_is_that_of_format_1() {
-    assert_eq!(xxh64(&[encode(&requests()), encode(&responses())].concat()), 0x4f50_7eb1_b861_e102);
+    assert_eq!(xxh64(&[encode(&requests()), encode(&responses())].concat()), 0x6b4b_3ea8_61a1_0767);
 }
 
 #[test]

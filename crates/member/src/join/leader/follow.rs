@@ -154,7 +154,7 @@ pub(super) fn status(leader: &Leader, follows: bool, faults: Vec<String>) -> Fol
     }
 }
 
-/// A change of immutable fields is not proposed, because a leader of an older release would apply it.
+/// A change of immutable fields is not proposed, because the leader must not apply it.
 fn should_propose(
     ring: Option<&Arc<AdoptedSnapshot>>,
     own: &groupcache_proto::cluster::Configuration,
