@@ -27,8 +27,6 @@ pub const PROMISES_HOLD: &str = "PromisesHold";
 pub const QUERIES_VERIFIED: &str = "QueriesVerified";
 /// All entries of key-value groups have all of their replicas. Absent while no node reports such a group.
 pub const REPLICATED: &str = "Replicated";
-/// Present only while nodes are too old for this operator.
-pub const FEATURES_ACTIVE: &str = "FeaturesActive";
 /// No zone or host has a majority of the voters. Absent while the ring has no voters.
 pub const VOTERS_SPREAD: &str = "VotersSpread";
 /// Every node requires a token from its clients.

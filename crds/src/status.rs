@@ -53,7 +53,7 @@ pub struct CacheClusterStatus {
     pub groups: Vec<GroupStatus>,
 
     /// Conditions of the cluster: Available, RingConverged, Progressing, Degraded, ConfigurationApplied,
-    /// CertificatesReady, LoadersReachable, Paused, ClientsRestricted, VotersSpread, Replicated, FeaturesActive,
+    /// CertificatesReady, LoadersReachable, Paused, ClientsRestricted, VotersSpread, Replicated,
     /// ChangesFollowed (with `changeFeeds`), QueriesVerified and MeshAdmitted (while they are False) and PromisesHold
     /// (with `goPeers`). Ready summarizes them; while it is False, Reconciling or Stalled is set.
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -545,9 +545,8 @@ spec:
                     auditPercent:
                       description: |-
                         Percentage of entries that are loaded again early and compared, to find values that have changed without a
-                        Remove. Each adds one or two loads. A cached function in Python, Node.js or Spring runs in a caller, who waits;
-                        Node.js and Spring clients of 0.6 also pass its error on. Requires `ttlSeconds`. Defaults to 0, which disables
-                        the audit.
+                        Remove. Each adds one or two loads. A cached function in Python, Node.js or Spring runs in a caller, who waits.
+                        Requires `ttlSeconds`. Defaults to 0, which disables the audit.
                       format: int32
                       maximum: 100.0
                       minimum: 0.0
@@ -2841,7 +2840,7 @@ spec:
               conditions:
                 description: |-
                   Conditions of the cluster: Available, RingConverged, Progressing, Degraded, ConfigurationApplied,
-                  CertificatesReady, LoadersReachable, Paused, ClientsRestricted, VotersSpread, Replicated, FeaturesActive,
+                  CertificatesReady, LoadersReachable, Paused, ClientsRestricted, VotersSpread, Replicated,
                   ChangesFollowed (with `changeFeeds`), QueriesVerified and MeshAdmitted (while they are False) and PromisesHold
                   (with `goPeers`). Ready summarizes them; while it is False, Reconciling or Stalled is set.
                 items:

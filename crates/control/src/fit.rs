@@ -64,12 +64,10 @@ pub fn check(
     }
     let mut owners = Vec::new();
     for member in active() {
-        match reports.get(&member.pod_uid).filter(|report| report.applied.is_some()) {
-            None => return Fit::Unknown,
-            // Such a node reports no usage, and only a rollout changes that.
-            Some(report) if report.is_older_release => return Fit::Fits,
-            Some(report) => owners.push(Owner { member, report, stays: !departure.includes(&member.name) }),
-        }
+        let Some(report) = reports.get(&member.pod_uid).filter(|report| report.applied.is_some()) else {
+            return Fit::Unknown;
+        };
+        owners.push(Owner { member, report, stays: !departure.includes(&member.name) });
     }
     match groups().find_map(|group| overflow(group, &owners, departure)) {
         None => Fit::Fits,

@@ -230,7 +230,7 @@ impl Node<'_> {
         self.report?.connectivity.as_ref()
     }
 
-    /// A node of a release before 0.7 does not probe, and is assumed to reach all others.
+    /// A node that has rejected every push does not probe, and is assumed to reach all others.
     fn reaches(&self, other: &Node<'_>) -> bool {
         match self.connectivity() {
             Some(connectivity) => other.boot().is_some_and(|boot| has_reached(connectivity, boot)),

@@ -19,14 +19,12 @@ pub struct Report {
     pub unreachable: Option<String>,
     /// The fingerprints of its certificate and of the CAs that it trusts.
     pub fingerprints: Option<(String, String)>,
-    /// Its read lease, and the members that it has reached. `None` from a release before 0.7.
+    /// Its read lease, and the members that it has reached. `None` until it has accepted a push.
     pub connectivity: Option<Connectivity>,
     /// Whether it is receiving a handoff from previous owners.
     pub taking_over: bool,
     /// How far its latest handoff has come.
     pub handoff: HandoffProgress,
-    /// Whether it runs a release before 0.4.
-    pub is_older_release: bool,
     /// The machine that it runs on.
     pub machine: String,
     /// Its key-value groups.

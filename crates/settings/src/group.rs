@@ -210,9 +210,8 @@ pub struct Group {
     pub early_refresh_percent: i32,
 
     /// Percentage of entries that are loaded again early and compared, to find values that have changed without a
-    /// Remove. Each adds one or two loads. A cached function in Python, Node.js or Spring runs in a caller, who waits;
-    /// Node.js and Spring clients of 0.6 also pass its error on. Requires `ttlSeconds`. Defaults to 0, which disables
-    /// the audit.
+    /// Remove. Each adds one or two loads. A cached function in Python, Node.js or Spring runs in a caller, who waits.
+    /// Requires `ttlSeconds`. Defaults to 0, which disables the audit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 100))]
     pub audit_percent: Option<i32>,

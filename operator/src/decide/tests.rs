@@ -77,8 +77,6 @@ struct Pod {
     /// Distinguishes the boot ids of pods.
     number: u64,
     denied: Denied,
-    /// Whether it runs a release that neither probes nor can be held.
-    is_older: bool,
     /// The boot ids of the processes to which its process has a connection.
     reached: BTreeSet<u64>,
     /// For how many seconds its process has waited for its first lease.
@@ -113,8 +111,6 @@ struct World {
     hosts_are_full: bool,
     /// What the network denies to new pods.
     denied: Denied,
-    /// Whether new pods run an older release.
-    is_older: bool,
     /// The seconds that a node needs to copy its entries; 0 without a key-value group.
     copy_time: u64,
     /// The replicas of the StatefulSet.
@@ -155,7 +151,6 @@ impl World {
             state: ReconcileState::default(),
             peers: PeerCheckOutcome::default(),
             denied: Denied::Nothing,
-            is_older: false,
         }
     }
 
@@ -226,7 +221,6 @@ impl World {
                 is_pending: true,
                 number: now * 10 + ordinal as u64,
                 denied: self.denied,
-                is_older: self.is_older,
                 ..Pod::default()
             };
             let pod = self.pods.entry(ordinal).or_insert(new);
@@ -271,7 +265,7 @@ impl World {
             let has_keys = state(pod).is_some_and(|state| state != State::Joining);
             let has_majority = renewals * 2 > ledger.snapshot.voters().len();
             let has_lease = has_keys && has_majority && pod.image != Image::WithoutLease;
-            let held = self.peers.held.contains(&pod.uid) && !pod.is_older;
+            let held = self.peers.held.contains(&pod.uid);
             pod.copied = if has_lease && pod.image == Image::Good { pod.copied + 1 } else { 0 };
             if has_lease {
                 pod.waited = FIRST_LEASE_TIMEOUT;
@@ -287,7 +281,7 @@ impl World {
             report.unreachable = None;
             report.applied = Some(Applied { version: ledger.version(), ring_hash: 0, boot });
             report.taking_over = pod.copied < self.copy_time;
-            report.connectivity = (!pod.is_older).then_some(connectivity);
+            report.connectivity = Some(connectivity);
         }
     }
 

@@ -33,8 +33,7 @@ pub(crate) struct Node {
     pub(super) requests: AtomicU64,
     /// Its membership. Without one it never answers the operator's request for it, like a frozen node.
     pub(super) in_force: Option<cluster::SignedSnapshot>,
-    /// The state in its answers. While the caller knows this state, the node delays its answers. 0 stands for a node of
-    /// an earlier release.
+    /// The state in its answers. While the caller knows this state, the node delays its answers.
     pub(super) state: watch::Sender<u64>,
 }
 
@@ -80,7 +79,7 @@ impl Node {
         self.requests.fetch_add(1, Ordering::SeqCst);
         let wait = Duration::from_millis(request.wait_ms.into());
         let mut state = self.state.subscribe();
-        let change = state.wait_for(|state| *state != request.known_state || *state == 0);
+        let change = state.wait_for(|state| *state != request.known_state);
         let _ = tokio::time::timeout(wait, change).await;
         let snapshot = convert::open(&request.snapshot.unwrap_or_default())
             .map_err(|e| Status::invalid_argument(e.to_string()))?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use groupcache_control::report::{Applied, FeedReport, Reach, Refusal, Report, Reports};
 use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
 use groupcache_proto::cluster::{
-    ApplyOutcome, ApplyRequest, ApplyResponse, Feature, FeedState, LoaderReach, LoaderState,
+    ApplyOutcome, ApplyRequest, ApplyResponse, FeedState, LoaderReach, LoaderState,
 };
 use groupcache_proto::convert;
 use groupcache_ring::Version;
@@ -26,8 +26,8 @@ use crate::triggers::TriggerQueue;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum duration of a long poll. Each one is jittered to between 50% and 100% of this.
 const LONG_POLL: Duration = Duration::from_secs(30);
-/// The poll interval for nodes that do not hold long polls, because they are draining, have a newer membership or run
-/// an earlier release. Jittered to between 50% and 100%.
+/// The poll interval for nodes that do not hold long polls, because they are draining or have a newer membership.
+/// Jittered to between 50% and 100%.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum delay after a node reports a change, which rate-limits requests.
 const MIN_PAUSE: Duration = Duration::from_millis(500);
@@ -41,8 +41,6 @@ const MAX_ERRORS: usize = 8;
 const MAX_FEEDS: usize = 8;
 /// The maximum number of loaders in a report: one per possible group.
 const MAX_LOADERS: usize = 64;
-/// A node that lacks one of these runs an [older release](Report::is_older_release).
-const REQUIRED_FEATURES: [Feature; 3] = [Feature::CallerLoads, Feature::Lending, Feature::OrderedEviction];
 
 pub(super) struct Task {
     pub(super) key: Key,
@@ -80,7 +78,7 @@ impl Task {
                 pause = match outcome {
                     Outcome::Acknowledged { state } => {
                         backoff = INITIAL_BACKOFF;
-                        known = (state != 0).then_some((snapshot.version, state));
+                        known = Some((snapshot.version, state));
                         next_pause(long_poll, state, began.elapsed())
                     }
                     Outcome::Older => {
@@ -157,8 +155,6 @@ struct LongPoll {
 /// The delay before the next request to the node, after an answer with this state.
 fn next_pause(long_poll: Option<LongPoll>, state: u64, elapsed: Duration) -> Duration {
     match long_poll {
-        // A node of an earlier release reports no state: it is asked periodically.
-        None if state == 0 => POLL_INTERVAL,
         None => Duration::ZERO,
         Some(long_poll) if long_poll.state != state => MIN_PAUSE,
         // It answered early without a change.
@@ -192,8 +188,6 @@ fn update_report(report: &mut Report, snapshot: &VersionedSnapshot, answer: Resu
         }
     };
     report.handoff = answer.handoff.unwrap_or_default();
-    report.is_older_release =
-        REQUIRED_FEATURES.iter().any(|feature| !answer.features.contains(&i32::from(*feature)));
     let replicas = answer.replicas.take().unwrap_or_default();
     report.machine = replicas.machine;
     report.key_value_groups = replicas.groups;
@@ -265,7 +259,6 @@ mod tests {
             Duration::ZERO,
             "it has the newest snapshot, and delays its next answer"
         );
-        assert_eq!(next_pause(None, 0, Duration::ZERO), POLL_INTERVAL, "an earlier release");
         assert_eq!(next_pause(long_poll, 2, Duration::ZERO), MIN_PAUSE);
         assert_eq!(next_pause(long_poll, 1, Duration::ZERO), POLL_INTERVAL, "it drains");
         assert_eq!(next_pause(long_poll, 1, wait), Duration::ZERO);

@@ -103,8 +103,6 @@ pub mod reason {
     pub const SHORT_OF_MEMORY: &str = "ShortOfMemory";
     /// Replicated: no node serves a group.
     pub const NOT_IN_SYNC: &str = "NotInSync";
-    /// FeaturesActive: nodes run a release that is too old for this operator.
-    pub const OLDER_NODES: &str = "OlderNodes";
     /// VotersSpread: the loss of any zone leaves a majority.
     pub const ACROSS_ZONES: &str = "AcrossZones";
     /// VotersSpread: the loss of any host leaves a majority, and zones are unknown.

@@ -95,7 +95,6 @@ pub fn status(facts: &Facts<'_>) -> CacheClusterStatus {
     findings.extend(feeds::queries_verified(facts));
     findings.extend(shared::promises(facts));
     findings.extend(key_value::replicated(&facts.live_reports()));
-    findings.extend(features::active(&facts.live_reports()));
     findings.extend(readiness::readiness(&findings, before, facts.now));
     let selector = names::selector(facts.cluster);
     let selector: Vec<String> = selector.iter().map(|(key, value)| format!("{key}={value}")).collect();
@@ -378,7 +377,6 @@ fn count(number: usize) -> i32 {
 mod access;
 mod deferred;
 mod degraded;
-mod features;
 mod feeds;
 mod key_value;
 mod loaders;

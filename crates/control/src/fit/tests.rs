@@ -64,7 +64,6 @@ fn the_limit_of_keys_counts_too() {
 fn a_full_group_is_reported_only_if_blocking_is_known_to_save_entries() {
     let full = |staying, change| fit(&json!({}), "aaa", 100, Departure::ScaleDown(staying), change);
     assert_eq!(full(3, |_| ()), Fit::Fits, "the excess pods never joined");
-    assert_eq!(full(2, |report| report.is_older_release = true), Fit::Fits);
     assert_eq!(full(2, |report| report.applied = None), Fit::Unknown);
     assert_eq!(full(2, |report| report.taking_over = true), Fit::Unknown);
 }

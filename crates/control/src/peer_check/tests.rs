@@ -57,6 +57,15 @@ impl World {
 }
 
 #[tokio::test]
+async fn the_members_decide_about_a_node_that_does_not_probe() {
+    let without_probes = Report { connectivity: None, ..report(2, false, &[]) };
+    let mut world = World::new(State::Joining, report(1, true, &[]), without_probes);
+    assert!(world.after(0).held.contains("b"));
+    world.reports.insert("a".into(), report(1, true, &[2]));
+    assert_eq!(world.after(1), PeerCheckOutcome::default());
+}
+
+#[tokio::test]
 async fn a_missing_lease_is_lasting_after_an_uninterrupted_delay() {
     let mut world = World::new(State::Active, report(1, true, &[2]), report(2, false, &[1]));
     let faults = vec![Fault::NoLease("b".into())];

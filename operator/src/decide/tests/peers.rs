@@ -99,19 +99,6 @@ async fn a_pod_that_is_cut_off_in_one_direction_owns_no_keys() {
 }
 
 #[tokio::test]
-async fn one_side_decides_if_the_other_runs_an_older_release() {
-    for (old_pods_are_older, denied) in [(true, Denied::Egress), (false, Denied::Ingress)] {
-        let mut world = World { denied, is_older: !old_pods_are_older, ..healthy(3) };
-        world.pods.values_mut().for_each(|pod| pod.is_older = old_pods_are_older);
-        world.resize(100);
-        assert!(!world.heals_within(300));
-        assert!(!is_active(&world, "c-3") && is_named(&world, "c-3"), "{denied:?}");
-        deny(&mut world, Denied::Nothing);
-        assert!(world.heals_within(120));
-    }
-}
-
-#[tokio::test]
 async fn a_first_install_without_any_connection_serves_and_reports_it() {
     for replicas in [2, 3] {
         let mut world = World { denied: Denied::Egress, ..World::without_pods(0) };

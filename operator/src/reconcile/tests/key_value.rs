@@ -1,4 +1,4 @@
-//! Changes that wait for a group that forbids eviction, and nodes that are too old.
+//! Changes that wait for a group that forbids eviction.
 
 use super::*;
 
@@ -82,14 +82,4 @@ async fn allowing_eviction_or_scaling_to_zero_unblocks_a_scale_down() {
         world.change(&spec);
         world.until("scaled down", |world| pod_uids(world).len() == pods && !is_blocked(world)).await;
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn nodes_that_are_too_old_are_reported_until_they_are_upgraded() {
-    const TOO_OLD: &str = "FeaturesActive=False/OlderNodes";
-    let mut world = World::new(&spec("256Mi", 70, "64Mi")).await;
-    world.nodes_are_older = true;
-    world.until("reported", |world| world.has_condition(TOO_OLD)).await;
-    world.nodes_are_older = false;
-    world.until("upgraded", |world| is_done(world) && !world.has_condition(TOO_OLD)).await;
 }

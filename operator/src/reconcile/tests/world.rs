@@ -46,8 +46,6 @@ pub(super) struct World {
     pub(super) stored_bytes: u64,
     /// Draining nodes cannot hand off those entries.
     pub(super) migration_is_stuck: bool,
-    /// The nodes run an older release.
-    pub(super) nodes_are_older: bool,
 }
 
 impl World {
@@ -69,7 +67,6 @@ impl World {
             secrets_are_late: false,
             stored_bytes: 0,
             migration_is_stuck: false,
-            nodes_are_older: false,
         }
     }
 
@@ -237,7 +234,6 @@ impl World {
                     report.applied = Some(Applied { version, ring_hash, boot: 1 });
                     report.refusal = None;
                 }
-                report.is_older_release = self.nodes_are_older;
                 let groups = settings.groups.iter().filter(|group| group.forbids_eviction());
                 report.key_value_groups =
                     groups.map(|group| self.state_of(group, &membership, &format!("c-{ordinal}"))).collect();
