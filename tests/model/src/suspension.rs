@@ -45,7 +45,7 @@ const fn view(voters: u8, role: Role) -> View {
 const THREE_VOTERS: View = view(0b111, Role::Active);
 const ONE_VOTER: View = view(0b001, Role::Active);
 
-const BASE: Bounds = Bounds { nodes: 1, views: &[THREE_VOTERS], attempts: 1, older_voters: 0, faults: &[] };
+const BASE: Bounds = Bounds { nodes: 1, views: &[THREE_VOTERS], attempts: 1, faults: &[] };
 
 /// All scenarios.
 pub const ALL: &[Scenario] = &[
@@ -65,11 +65,6 @@ pub const ALL: &[Scenario] = &[
         bounds: Bounds { faults: &[Fault::SlowReplies, Fault::Overflow], ..BASE },
     },
     Scenario {
-        name: "suspend-older",
-        text: "3 voters, of which one runs release 0.3",
-        bounds: Bounds { older_voters: 0b100, faults: &[Fault::SlowReplies], ..BASE },
-    },
-    Scenario {
         name: "suspend-two",
         text: "2 nodes that copy from each other, a voter that may restart, and 2 attempts",
         bounds: Bounds {
@@ -77,7 +72,6 @@ pub const ALL: &[Scenario] = &[
             views: &[ONE_VOTER],
             attempts: 2,
             faults: &[Fault::SlowReplies, Fault::Restart],
-            ..BASE
         },
     },
     Scenario {

@@ -20,7 +20,6 @@ fn scenario_for(rule: Rule) -> &'static str {
         Rule::S2Unlisted | Rule::S2OtherView => "suspend-removed",
         Rule::S3Overflow | Rule::S4Pages => "suspend-overflow",
         Rule::S5Proof | Rule::S5SameLog => "suspend-restart",
-        Rule::S5Older => "suspend-older",
         Rule::S5History => "suspend-voters",
         Rule::S5Gap => "suspend-gap",
     }

@@ -1,7 +1,7 @@
 //! One node restricts itself and lifts that again, while three voters allow another node direct writes (D4 to D6).
 //!
 //! There is no clock: any renewal may expire at any time. A change of other members or the settings, and a tracking
-//! client, are all the event `Lift`. An older release is a process that never restricts itself.
+//! client, are all the event `Lift`.
 
 use crate::key_value::explorer::{Machine, Outcome, Violation, search};
 use crate::key_value::rules::rules;

@@ -114,9 +114,7 @@ impl Node {
         if !matches!(self.lease, Lease::Held { .. }) {
             return;
         }
-        let older = if setup.has(Rule::S5Older) { setup.bounds.older_voters } else { 0 };
-        self.lease =
-            Lease::Suspended { witnesses: setup.voters() & !older, views: in_effect(settled, self.view) };
+        self.lease = Lease::Suspended { witnesses: setup.voters(), views: in_effect(settled, self.view) };
         self.counted = 0;
         self.has_flight &= !setup.has(Rule::S1Flights);
         self.has_loan &= !setup.has(Rule::S1Loans);

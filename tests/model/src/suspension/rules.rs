@@ -18,7 +18,6 @@ rules! {
     S4Pages: "It does not count a renewal that comes with only a part of the log",
     S5Proof: "A node resumes only with renewals from a majority of witnesses",
     S5SameLog: "A voter is a witness only if the node has read the same log since before it was suspended",
-    S5Older: "A voter of release 0.3 is no witness",
     S5History: "It needs such a majority of all voters that there have been since",
     S5Gap: "It drops its entries if it cannot tell who these were",
 }

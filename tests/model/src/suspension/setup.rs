@@ -49,8 +49,6 @@ pub(super) struct Bounds {
     pub(super) views: &'static [View],
     /// How often the Remove may start, at any coordinator.
     pub(super) attempts: u8,
-    /// The voters that keep no logs.
-    pub(super) older_voters: u8,
     pub(super) faults: &'static [Fault],
 }
 

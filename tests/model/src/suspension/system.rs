@@ -4,7 +4,7 @@ use crate::key_value::explorer::{Machine, Violation};
 use crate::suspension::node::{Lease, Node};
 use crate::suspension::rules::Rule;
 use crate::suspension::setup::{Fault, Role, Setup, VOTERS, bit, in_effect};
-use crate::suspension::voter::{Log, Page, Reply};
+use crate::suspension::voter::{Log, Reply};
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 enum Phase {
@@ -248,10 +248,7 @@ impl System {
     fn answer_heartbeat(&mut self, setup: &Setup, node: usize, voter: usize, is_page_full: bool) {
         let state = &mut self.nodes[node];
         let log = &mut state.logs[voter];
-        let (mut page, end) = log.read(setup, is_page_full);
-        if setup.bounds.older_voters & bit(voter) != 0 {
-            page = Page::Missing;
-        }
+        let (page, end) = log.read(setup, is_page_full);
         // A fenced node gets no renewal.
         let is_expired = log.is_fenced;
         state.reply =

@@ -31,8 +31,6 @@ pub(super) struct Reply {
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Page {
-    /// The voter runs release 0.3.
-    Missing,
     /// The start of a log that the node did not know.
     NewLog,
     /// The rest of the log, without the purge.
