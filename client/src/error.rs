@@ -361,7 +361,7 @@ pub(crate) fn is_group_full(status: &Status) -> bool {
 }
 
 /// True if a node has rejected a write for good. An unknown token may be about to arrive, and a status without a reason
-/// comes from a proxy or an older node.
+/// comes from a proxy.
 pub(crate) fn is_rejection(status: &Status) -> bool {
     match status.code() {
         Code::InvalidArgument | Code::FailedPrecondition | Code::PermissionDenied | Code::Unimplemented => {

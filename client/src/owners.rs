@@ -40,9 +40,7 @@ impl NodeSet {
 impl Owners {
     /// Builds the mapping from one report per connection, in connection order.
     pub(crate) fn new(reports: &[Option<Arc<wire::Owners>>], zone: &str) -> Self {
-        // Of the same membership, nodes of 0.4 report no zones.
-        let newest =
-            reports.iter().flatten().max_by_key(|report| (report.epoch, report.sequence, report.zones.len()));
+        let newest = reports.iter().flatten().max_by_key(|report| (report.epoch, report.sequence));
         let Some(newest) = newest else {
             return Owners::default();
         };
@@ -164,10 +162,6 @@ mod tests {
     #[test]
     fn a_group_with_zone_copies_is_read_in_the_zone_while_its_replica_is_connected() {
         let mut reports = zoned_reports("aabbcc");
-        // A node of 0.4.
-        let older = Arc::make_mut(reports[5].as_mut().unwrap());
-        older.zones.clear();
-        older.zone_groups.clear();
         let owners = Owners::new(&reports, "b");
         let elsewhere = Owners::new(&reports, "d");
         reports[2] = None;

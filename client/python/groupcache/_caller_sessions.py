@@ -16,7 +16,7 @@ def find_sessions(arguments: Iterable[object]) -> list[Any]:
     if _ORM not in sys.modules:
         return []
     found = []
-    # Entries name sessions by their positions, so these come last, where release 0.5 has none.
+    # Entries name sessions by their positions, so all releases must list these last.
     in_slots: list[Any] = []
     for argument in arguments:
         if (session := _as_session(argument)) is not None:

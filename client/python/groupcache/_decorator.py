@@ -26,7 +26,7 @@ from groupcache._writes import invalidate, invalidate_async
 
 # Most functions have one variant. Others are made again when they are needed.
 _KEPT_VARIANTS = 128
-# The first of them can hold an entry of release 0.5 that lacks the result's state.
+# The first of them can hold another build's entry that lacks the result's state.
 _MAX_SECOND_KEYS = 2
 _WRAPPERS = frozenset([Returned, Rows, OtherVariant, Uncommitted])
 _UNUSABLE = object()

@@ -20,7 +20,7 @@ _TIME_WITH_OFFSET = re.compile(rb':\d\d(\.\d+)?[+-]\d\d:\d\d"')
 
 
 class StateMissing:
-    """Takes the place of plain JSON that release 0.5 has stored for a class that would compute its state again."""
+    """Takes the place of plain JSON from a build whose class did not compute state yet, as in a new validator."""
 
 
 class ResultCodec(Protocol):
@@ -33,7 +33,7 @@ class ResultCodec(Protocol):
         """Returns the value, StateMissing, or a Reader if it has rows that may belong in the caller's sessions."""
 
     def decode_foreign(self, data: bytes) -> Any:
-        """Decodes an entry of unknown shape: from a `set`, another language or release 0.4."""
+        """Decodes an entry of unknown shape: from a `set` or another language."""
 
 
 def choose_codec(codec: Codec[Any] | None, return_type: object, *, has_own_key: bool, has_version: bool) -> ResultCodec:
@@ -76,7 +76,7 @@ class ExactJson:
         shape = Shape(value_type)
         self.shape = shape.text
         if any(has_own_state(cls) and not _is_row(cls) for cls in shape.classes):
-            # Release 0.5 ignores __getstate__, so it has its own entries.
+            # Release 0.8 has this suffix, and shares entries only if the shapes are equal.
             self.shape += ";getstate"
         self._may_be_plain = only_restores(self._json._schema)
         self._registry = Registry(shape.classes)

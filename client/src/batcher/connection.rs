@@ -24,8 +24,7 @@ use crate::error::is_not_started;
 /// the token yet.
 const REJECTED_BACKOFF: Duration = Duration::from_secs(1);
 
-/// The retry delay for a node whose release supports neither stream. A newer node may replace it at the same
-/// address.
+/// The retry delay for an address that serves neither stream, as behind a proxy whose routes may change.
 const UNIMPLEMENTED_BACKOFF: Duration = Duration::from_secs(60);
 
 /// A connection that ends sooner, without having carried a call, has not worked.
@@ -129,7 +128,7 @@ async fn replace_streams(
                 return Disconnect::Failed(end_reason(&status));
             }
             Err(status) => {
-                let is_old_release = status.code() == Code::Unimplemented;
+                let is_unimplemented = status.code() == Code::Unimplemented;
                 let tries_batch = method == Method::Session && lacks_method(&status);
                 // The unary calls will return the node's own error to the application.
                 batcher.calls.lock().reject(status);
@@ -138,7 +137,7 @@ async fn replace_streams(
                     continue;
                 }
                 batcher.give_up_on_owners();
-                sleep(if is_old_release { UNIMPLEMENTED_BACKOFF } else { REJECTED_BACKOFF }).await;
+                sleep(if is_unimplemented { UNIMPLEMENTED_BACKOFF } else { REJECTED_BACKOFF }).await;
             }
         }
         // The next stream may reach a newer node.

@@ -12,7 +12,7 @@ use crate::batcher::loads::Loads;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Method {
     Session,
-    /// For older nodes. It has neither getters nor leases.
+    /// For proxies that do not allow sessions. It has neither getters nor leases.
     Batch,
 }
 

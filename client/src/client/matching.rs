@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use groupcache_proto::cache::RemoveMatchingRequest;
 use tokio::time::Instant;
-use tonic::{Code, Status};
 
 use crate::client::pending_removals::{PendingRemovals, RemovalKind};
 use crate::client::retries::{Call, CallKind};
@@ -58,9 +57,7 @@ pub(super) async fn send(
     let _write = client.near.as_ref().map(NearCache::start_flush);
     // It only invalidates, so it needs no expiry. But it must not be overtaken by an abandoned Set.
     wait_for_abandoned(client, Keys::All, deadline).await.map_err(WriteError::NotApplied)?;
-    let call = |mut service: Service, request| async move {
-        service.remove_matching(request).await.map_err(explain_older_node)
-    };
+    let call = |mut service: Service, request| async move { service.remove_matching(request).await };
     let may_have_applied = &AtomicBool::new(false);
     let attempt = |node: Arc<Connection>, deadline| async move {
         let slot = node.write_slots.acquire(deadline).await?;
@@ -75,14 +72,4 @@ pub(super) async fn send(
         Err(failure) if may_have_applied.load(Ordering::Relaxed) => Err(WriteError::OutcomeUnknown(failure)),
         Err(failure) => Err(WriteError::NotApplied(failure)),
     }
-}
-
-/// A node that does not know RemoveMatching answers without a message.
-fn explain_older_node(status: Status) -> Status {
-    if status.code() != Code::Unimplemented || !status.message().is_empty() {
-        return status;
-    }
-    Status::unimplemented(
-        "the node runs an older release, which cannot remove by tag or prefix; finish the upgrade",
-    )
 }

@@ -136,7 +136,7 @@ impl Repeater {
         !matches!(outcome, RepeatOutcome::Failed)
     }
 
-    /// Sends each key by itself. RemoveMany cannot state a version, so nodes up to 0.6 would clear a later one.
+    /// Sends each key by itself. RemoveMany cannot state a version.
     async fn repeat(&self, removal: &Removal, source_version: u64) -> Result<(), Failure> {
         let deadline = Instant::now() + self.write_timeout;
         let group = removal.group.clone();

@@ -54,14 +54,6 @@ impl From<WriteError> for UpdateError {
             {
                 UpdateError::NotANumber(status.message().to_owned())
             }
-            WriteError::NotApplied(Failure::Status(status))
-                if reason(&status).is_none() && status.code() == Code::Unimplemented =>
-            {
-                UpdateError::Refused(GetError::Failed {
-                    code: Code::Unimplemented,
-                    message: "the node does not support atomic operations: upgrade it".to_owned(),
-                })
-            }
             WriteError::NotApplied(failure) => UpdateError::Refused(failure.into()),
         }
     }

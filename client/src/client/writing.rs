@@ -8,7 +8,6 @@ use std::time::Duration;
 use groupcache_proto::cache::{Attempt, AttemptOutcome};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
-use tonic::Code;
 
 use crate::client::retries::{Call, CallKind};
 use crate::client::write_request::{self, Keys, WriteRequest, WriteResponse};
@@ -238,9 +237,7 @@ impl<'a> Write<'a> {
     fn may_resend(&self, failure: &Failure) -> bool {
         let state = self.state.lock();
         if let WriteRequest::Update(_) = state.request {
-            let is_older_node =
-                matches!(failure, Failure::Status(status) if status.code() == Code::Unimplemented);
-            return state.doubt.is_none() && (failure.is_unavailable() || is_older_node);
+            return state.doubt.is_none() && failure.is_unavailable();
         }
         failure.is_unavailable() && (state.request.is_removal() || !state.may_never_expire)
     }

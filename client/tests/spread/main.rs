@@ -320,7 +320,7 @@ async fn an_operation_is_repeated_only_if_no_node_has_begun_it() {
     // The reply of both nodes, the expected number of calls, and whether the outcome is unknown.
     for (reply, calls, is_unclear) in [
         (Reply::Failed(Code::Unavailable, "NOT_READY"), 2, false),
-        (Reply::Error(Code::Unimplemented), 2, false),
+        (Reply::Error(Code::Unimplemented), 1, false),
         (Reply::Failed(Code::PermissionDenied, "NOT_ALLOWED"), 1, false),
         (Reply::Failed(Code::Unknown, "PARTIAL"), 1, true),
         (Reply::Failed(Code::DeadlineExceeded, "DEADLINE"), 1, true),

@@ -265,7 +265,7 @@ impl CacheService for Node {
         self.answer().await.map(|_| Response::new(RemoveManyResponse::default()))
     }
 
-    /// Unimplemented, as at a node of an earlier release.
+    /// Unimplemented, as behind a proxy that does not allow it.
     async fn remove_matching(
         &self,
         _: Request<groupcache_proto::cache::RemoveMatchingRequest>,
@@ -317,7 +317,7 @@ impl CacheService for Node {
 
     type BatchStream = Pin<Box<dyn futures::Stream<Item = Result<BatchResponse, Status>> + Send>>;
 
-    /// Usually unimplemented, as at a node of the first release.
+    /// Usually unimplemented, as behind a proxy that allows only unary calls.
     async fn batch(
         &self,
         requests: Request<tonic::Streaming<BatchRequest>>,

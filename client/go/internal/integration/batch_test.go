@@ -18,7 +18,7 @@ import (
 	"groupcache.example/client/go/internal/cachepb"
 )
 
-// withoutSessions returns the address of a proxy that makes a node look like one of release 0.2.
+// withoutSessions returns the address of a proxy that does not allow Session streams.
 func withoutSessions(c *cluster) string {
 	var protocols http.Protocols
 	protocols.SetUnencryptedHTTP2(true)

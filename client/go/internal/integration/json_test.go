@@ -55,7 +55,7 @@ func TestANewFieldIsLoadedAndNotReadAsZero(t *testing.T) {
 	expectJSON(t, client, "old", newUser{"Ada", true}, newUser{"Ada", true})
 	expectJSON(t, client, "old", sparseUser{"Ada", true}, sparseUser{"Ada", true})
 
-	// Release 0.4 stores no fingerprint.
+	// A getter of plain bytes stores no fingerprint.
 	call(rowsOf(client).GetOrLoad(t.Context(), "plain", getterOf(`{"Name":"Ada"}`))).succeeds(t)
 	expectJSON(t, client, "plain", oldUser{}, oldUser{"Ada"})
 	expectJSON(t, client, "plain", newUser{"Ada", true}, newUser{"Ada", true})

@@ -1,4 +1,4 @@
-// Multiplexes the Gets of one connection over its Session stream, or over the Batch streams of an older node.
+// Multiplexes the Gets of one connection over its Session stream, or over Batch streams if a proxy forbids it.
 
 package transport
 
@@ -182,7 +182,7 @@ func (b *batcher) negotiate(ctx context.Context, response *wire.Response) (grpc.
 	}
 	if !b.legacy.Load() {
 		rpc, err := open(sessionMethod)
-		// A service mesh may allow only the methods of earlier releases.
+		// A service mesh may allow only the methods of CacheService.
 		if code := status.Code(err); code != codes.Unimplemented && code != codes.PermissionDenied {
 			return rpc, err
 		}

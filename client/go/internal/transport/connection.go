@@ -28,7 +28,7 @@ import (
 	"groupcache.example/client/go/internal/wire"
 )
 
-// Proxies and older nodes allow 128 requests per connection. Each kind of call has its own share, so that Gets which
+// Proxies may allow only 128 requests per connection. Each kind of call has its own share, so that Gets which
 // wait for a loader hold up neither writes nor probes.
 const (
 	maxStreams    = 24
@@ -445,7 +445,7 @@ func (c *connection) explain(err error) *Failure {
 		// Broken connections, and streams that a proxy has reset.
 		return unreachable(c.address, failure.Message)
 	case codes.Unimplemented:
-		failure.Message = c.address + " is not the data port of a node of release 0.2 or later: " + err.Error()
+		failure.Message = c.address + " is not the data port of a node: " + err.Error()
 	}
 	return failure
 }

@@ -114,7 +114,7 @@ func (t *Transport) repeatNext(ctx context.Context) bool {
 	return isSettled
 }
 
-// repeat sends each key by itself. RemoveMany cannot state a version, so nodes up to 0.6 would clear a later one.
+// repeat sends each key by itself. RemoveMany cannot state a version.
 func (t *Transport) repeat(ctx context.Context, r pendingRemoval) *Failure {
 	name := []byte(r.name)
 	to := routeOf(r.name)

@@ -79,11 +79,9 @@ func newRoutingTable(connections []*connection, zone string) *routingTable {
 	return table
 }
 
-// compareReports orders by version. Of the same membership, nodes of 0.4 report no zones.
+// compareReports orders by version.
 func compareReports(a, b *cachepb.Owners) int {
-	return cmp.Or(
-		cmp.Compare(a.Epoch, b.Epoch), cmp.Compare(a.Sequence, b.Sequence), cmp.Compare(len(a.Zones), len(b.Zones)),
-	)
+	return cmp.Or(cmp.Compare(a.Epoch, b.Epoch), cmp.Compare(a.Sequence, b.Sequence))
 }
 
 func (t *routingTable) addZones(report *cachepb.Owners, zone string) {

@@ -100,11 +100,3 @@ func TestAHotKeyStaysInTheZoneUnlessThatIsSmallOrHasFailed(t *testing.T) {
 	expect(even, "plain", nil, 0, 1, 2, 3)
 	expect(inZones("a", "b", "b", "b", "b"), "zoned", nil, 0, 1, 2, 3, 4)
 }
-
-func TestAnOlderNodeDoesNotHideTheZones(t *testing.T) {
-	nodes := inZones("a", "b")
-	nodes[1].owners.Load().Zones = nil
-	if !newRoutingTable(nodes, "a").readsInZone(readOf("zoned", "k")) {
-		t.Error("reads leave the zone")
-	}
-}

@@ -161,7 +161,7 @@ fn no_spare_node(nodes: &[StatusResponse], silent: usize) -> Option<String> {
     // A member that was not asked may be healthy. Any that is down may be a voter.
     let down = without_answer.min(silent) + without_lease;
     let voters = match voters::of_ring(nodes).len() {
-        // Nodes of an older release do not report their voters.
+        // No node that has answered knows any voters.
         0 => active.len().min(MAX_VOTERS),
         reported => reported,
     };

@@ -75,8 +75,7 @@ fn causes(nodes: &[StatusResponse]) -> Vec<String> {
     }
     if let Some(names) = waiting.filter(|_| causes.is_empty()) {
         causes.push(format!(
-            "{names}: the voters are out of reach, or wait for a node that is down, was not asked \
-             or runs an older release"
+            "{names}: the voters are out of reach, or wait for a node that is down or was not asked"
         ));
     }
     causes

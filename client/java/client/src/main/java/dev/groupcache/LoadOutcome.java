@@ -11,6 +11,6 @@ public enum LoadOutcome {
     DIRECT,
     /** It is not cached, because the key may have been invalidated since its {@link SourceView} began. */
     VIEW_TOO_OLD,
-    /** It is not cached, because the node cannot check a {@link SourceView}. Nodes of release 0.5 cannot. */
+    /** It is not cached, because the node cannot check a {@link SourceView}. */
     VIEW_UNSUPPORTED
 }

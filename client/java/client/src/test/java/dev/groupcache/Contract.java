@@ -1,4 +1,4 @@
-// What a client does with the fake, with real nodes and with those of release 0.5 alike.
+// What a client does with the fake and with real nodes alike.
 package dev.groupcache;
 
 import static dev.groupcache.Calls.attemptOf;

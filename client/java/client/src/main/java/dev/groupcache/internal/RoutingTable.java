@@ -12,8 +12,7 @@ import java.util.function.Predicate;
 /** A snapshot of the usable connections, with the newest membership that any of their nodes has reported. */
 final class RoutingTable {
     private static final Comparator<Owners> BY_VERSION = Comparator.comparing(Owners::getEpoch, Long::compareUnsigned)
-            .thenComparing(Owners::getSequence, Long::compareUnsigned)
-            .thenComparing(Owners::getZonesCount);
+            .thenComparing(Owners::getSequence, Long::compareUnsigned);
 
     final List<Connection> connections;
     final Placement placement;

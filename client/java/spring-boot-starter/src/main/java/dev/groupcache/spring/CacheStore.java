@@ -170,7 +170,7 @@ final class CacheStore {
         if (outcome == LoadOutcome.SENT) {
             counts.puts.increment();
         } else if (outcome == LoadOutcome.VIEW_UNSUPPORTED) {
-            counts.notCached("it was read in a transaction or with open-in-view, which needs nodes of 0.6 or later");
+            counts.notCached("it was read in a transaction or with open-in-view, which the node cannot check");
         } else if (outcome == LoadOutcome.DIRECT) {
             counts.errors.increment();
             if (outage.isPresent()) {
