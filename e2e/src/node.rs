@@ -380,7 +380,7 @@ impl Nodes {
         command.args(&self.flags).args(listen.flags(&node.name, &folder.join("groups.json")));
         command.args(["--drain-delay", DRAIN, "--advertise", &advertise]).args(discovery);
         if node.host.is_some() {
-            // As variables, because an earlier release ignores those, but rejects an unknown flag. It also takes no key
+            // As variables, because release 0.8 ignores those, but rejects an unknown flag. It also takes no key
             // with `--members`.
             command.env("GROUPCACHE_ALLOW_ANONYMOUS", "true").env("GROUPCACHE_ALLOW_ANONYMOUS_PEERS", "true");
         }

@@ -115,7 +115,7 @@ impl Settings {
         ] {
             errors.require(count <= max, || format!("{list} has {count} entries; at most {max} are allowed"));
         }
-        // Nodes of release 0.4 have this rule, and would reject the membership.
+        // Nodes of release 0.8 have this rule, and would reject the membership.
         let has_callers = self.groups.iter().any(Group::is_loaded_by_callers);
         errors.require(!has_callers || self.loaders.len() != MAX_LOADERS, || {
             format!("loaders must have fewer than {MAX_LOADERS} entries if a group has loader: Caller")

@@ -1,7 +1,7 @@
 //! Single-key writes over HTTP: PUT, DELETE, and the atomic operations that a POST selects with a header.
 //!
-//! Atomic operations use POST because proxies retry PUT and DELETE, and nodes of an earlier release would ignore the
-//! header on those methods. A web page cannot make a browser send the header cross-site.
+//! Atomic operations use POST because proxies retry PUT and DELETE. A web page cannot make a browser send the header
+//! cross-site.
 
 use std::pin::pin;
 

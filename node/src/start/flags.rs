@@ -329,8 +329,8 @@ impl Args {
         })
     }
 
-    /// The operator decides from the CacheCluster who gets in. It cannot say so with a flag, which a pinned image of an
-    /// earlier release would reject.
+    /// The operator decides from the CacheCluster who gets in. It cannot say so with a flag, which a pinned image of
+    /// release 0.8 would reject.
     fn is_run_by_operator(&self) -> bool {
         self.ledger.is_some() && !self.pod_uid.is_empty()
     }

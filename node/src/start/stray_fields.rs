@@ -1,7 +1,7 @@
 //! Finds unknown fields without a value: misspelled ones, and settings that YAML has read as the name of a field, such
 //! as `ttlSeconds:60` in `{ name: a, ttlSeconds:60 }`.
 //!
-//! Validation ignores such a field. It is not an error, because earlier releases start with it.
+//! Validation ignores such a field. It is not an error, because release 0.8 starts with it.
 
 use serde_json::Value;
 

@@ -240,7 +240,7 @@ async fn a_token_allows_only_the_calls_of_its_rule_and_new_rules_apply_immediate
     cluster.configuration.access = Some(Access { open: true, tokens: vec![] });
     apply(&cluster.nodes[0], cluster.snapshot(Version::new(1, 3))).await;
     assert_eq!(allowed(&make_every_call(&cluster.nodes[0], "", "users").await).len(), 7);
-    // A snapshot without access rules, from an older operator, must not open the port.
+    // A snapshot without access rules must not open the port.
     cluster.configuration.access = None;
     apply(&cluster.nodes[0], cluster.snapshot(Version::new(1, 4))).await;
     for (call, code) in make_every_call(&cluster.nodes[0], READER, "users").await {

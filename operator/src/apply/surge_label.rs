@@ -28,7 +28,7 @@ pub async fn update(client: &Client, cluster: &CacheCluster, rollout: &Rollout<'
         let patch = Patch::Merge(json!({"metadata": {"uid": pod.uid, "labels": labels}}));
         match api.patch(&pod.name, &PatchParams::default(), &patch).await {
             Ok(_) => {}
-            // A role that was written for an earlier release lacks the permission, which must not stop rollouts.
+            // A role that was written by hand may lack the permission, which must not stop rollouts.
             Err(kube::Error::Api(status)) if status.code < 500 => {
                 tracing::warn!(pod = %pod.name, error = %status.message, "cannot label the surge pod; pods may be spread unevenly");
             }

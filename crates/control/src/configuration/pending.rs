@@ -4,7 +4,7 @@ use groupcache_proto::cluster::Configuration;
 use groupcache_settings::Settings;
 use serde_json::{Value, json};
 
-/// The field of the settings. Older releases ignore it.
+/// The field of the settings.
 const FIELD: &str = "pendingGroups";
 
 /// Lists the groups of `wanted` that are not among the settings `in_effect`, from which `wire` was made.

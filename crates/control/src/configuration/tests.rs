@@ -284,9 +284,8 @@ fn a_loader_with_a_query_converts_back() {
     assert_eq!((read.loaders, read.databases), (spec.loaders, spec.databases));
 }
 
-/// Catches: a node of an older release that rejects the whole membership because of an unknown list.
 #[test]
-fn change_feeds_reach_nodes_beside_what_earlier_releases_read() {
+fn change_feeds_reach_nodes_and_change_no_other_settings() {
     let feed =
         "{ database: shop, publication: cache, tables: [{ name: users, groups: [users], key: '{id}' }] }";
     let database = "{ name: shop, address: 'postgres:5432', secretName: login }";
@@ -296,7 +295,7 @@ fn change_feeds_reach_nodes_beside_what_earlier_releases_read() {
     assert_eq!(settings(&with).unwrap().change_feeds, spec.change_feeds);
     assert_eq!(settings(&with).unwrap().groups, settings(&without).unwrap().groups);
     assert_eq!(settings(&with).unwrap().loaders, settings(&without).unwrap().loaders);
-    assert!(!without.settings.contains("changeFeeds"), "releases that do not know it write the same text");
+    assert!(!without.settings.contains("changeFeeds"), "stored ledgers without feeds keep their text");
 }
 
 #[test]

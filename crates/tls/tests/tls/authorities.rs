@@ -33,7 +33,7 @@ fn an_authority_works_with_every_usual_encoding_of_its_key() {
         let signature = authority.sign(b"a ring").expect("a signature");
         assert_eq!(credentials.verify(&authority.fingerprint(), b"a ring", &signature), Ok(()), "{name}");
 
-        // The result is also readable for an operator of an earlier release.
+        // The key is stored as PKCS #8, whatever its original format.
         assert!(authority.key_pem().contains("-----BEGIN PRIVATE KEY-----"), "{name}");
         let again = Authority::from_pem(authority.certificate_pem(), authority.key_pem());
         assert_eq!(again.expect("it can be read").key_pem(), authority.key_pem(), "{name}");

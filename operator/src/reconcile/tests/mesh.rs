@@ -35,7 +35,7 @@ async fn linkerds_tunnel_closes_after_the_last_pod_that_needs_it() {
     assert!(!has_proxied_pod(&world));
 }
 
-/// Catches: a tunnel that opens for every rolling update, such as the upgrade from 0.5.
+/// Catches: a tunnel that opens for every rolling update, such as an upgrade.
 #[tokio::test(start_paused = true)]
 async fn another_rolling_update_does_not_open_linkerds_tunnel() {
     let mut spec = with_tunnels("Forbidden");

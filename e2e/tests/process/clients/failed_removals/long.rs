@@ -25,7 +25,7 @@ fn no_old_value_outlives_a_long_cut() {
     scenario.end(&run(NAME, &FAILED_REMOVALS.supported(), &nodes, &CUTS).unwrap());
 }
 
-/// Catches: a repeat that an older node refuses, or applies in a key-value group.
+/// Catches: a repeat that a node of the previous release refuses, or applies in a key-value group.
 #[test]
 fn no_old_value_outlives_a_long_cut_beside_the_previous_release() {
     const NAME: &str = "clients_failed_removals_releases";

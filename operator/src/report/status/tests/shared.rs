@@ -25,7 +25,7 @@ fn a_ring_with_go_processes_has_another_hash_and_reports_broken_promises() {
     let (reason, message) = condition(&world, "PromisesHold").expect("there");
     assert!(reason == "GoPeers" && message.contains("P1 to P4"), "{reason}: {message}");
     assert_eq!(condition(&World::healthy(), "PromisesHold"), None);
-    // A node of an earlier release ignores the Go processes.
+    // The nodes report a ring without the Go processes.
     let behind = World::healthy().with(|w| w.configuration.settings = peers.to_owned());
     assert_eq!(condition(&behind, RING_CONVERGED).expect("there").0, "RingsDiffer");
 }

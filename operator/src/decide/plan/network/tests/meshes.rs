@@ -114,7 +114,7 @@ fn the_mesh_protects_the_client_ports() {
     }
 }
 
-/// Catches: an upgrade that cuts off clients which 0.5 served.
+/// Catches: a policy that cuts off meshed clients which it should admit.
 #[test]
 fn whoever_is_admitted_to_a_port_reaches_it_with_linkerd() {
     for spec in [None, Some("Allowed"), Some("Forbidden")].into_iter().flat_map(specs) {
