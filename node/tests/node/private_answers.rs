@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
-use crate::support::{Cluster, channel, configuration, http, value};
+use crate::support::{Cluster, channel, client, configuration, get, http, text};
 
 const CALLERS: usize = 24;
 const MAX_IN_FLIGHT: usize = 8;
@@ -49,8 +49,8 @@ async fn start(sharing: Value) -> Cluster {
 }
 
 /// The number of different tokens that concurrent callers get.
-async fn distinct(get: impl AsyncFn(usize) -> String) -> usize {
-    let tokens = join_all((0..CALLERS).map(|caller| get(caller))).await;
+async fn distinct(read: impl AsyncFn(usize) -> String) -> usize {
+    let tokens = join_all((0..CALLERS).map(|caller| read(caller))).await;
     HashSet::<String>::from_iter(tokens).len()
 }
 
@@ -72,10 +72,15 @@ async fn callers_share_only_what_the_source_allows() {
     let cached = cluster.key_of(0, "balanced");
     assert_eq!(distinct(async |caller| body(node(caller), &cached).await).await, 1);
     assert_eq!(findings(node(0)).await, "");
+    let clients = [client(node(0)).await, client(node(1)).await];
     for kind in ["cookie", "private", "unstored"] {
         let key = cluster.key_of(0, kind);
         assert_eq!(distinct(async |caller| body(node(caller), &key).await).await, CALLERS, "{kind}");
-        assert_eq!(distinct(async |caller| value(node(caller), &key).await).await, CALLERS, "{kind}");
+        let over_grpc = async |caller: usize| {
+            let response = clients[caller % 2].clone().get(get(key.clone())).await;
+            text(response.unwrap().get_ref())
+        };
+        assert_eq!(distinct(over_grpc).await, CALLERS, "{kind}");
     }
     let finding = findings(node(0)).await;
     assert!(finding.contains("set-cookie") && finding.contains("http.sharing"), "{finding}");
