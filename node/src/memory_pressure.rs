@@ -1,11 +1,12 @@
 //! Makes cached entries give up memory while the process is close to its container's limit.
 //!
 //! A node counts what it allocates, but not the gaps in its heap. They grow when a full cache changes its mix of sizes,
-//! and can then fill the margin that a large value needs to overdraw its budget.
+//! and can then fill the margin that a large value needs to overdraw its budget. Nor does it count the initial buffers of
+//! its sockets, which cgroup v2 charges to the container.
 
 use std::time::Duration;
 
-use groupcache_member::memory::Memory;
+use groupcache_member::memory::{Memory, cgroup};
 use groupcache_memory::table_budget::TableBudget;
 use groupcache_process::process_metrics::resident_bytes;
 use tokio::time::sleep;
@@ -36,17 +37,21 @@ impl Room {
         Room { threshold, max_bytes: memory.limit / MAX_ROOM_DIVISOR, bytes: 0 }
     }
 
-    fn adjust(&mut self, resident: u64) {
-        if resident > self.threshold {
-            self.bytes = (self.bytes + resident - self.threshold).min(self.max_bytes);
+    fn adjust(&mut self, used: u64) {
+        if used > self.threshold {
+            self.bytes = (self.bytes + used - self.threshold).min(self.max_bytes);
         } else {
             self.bytes = self.bytes.saturating_sub(self.max_bytes.div_ceil(RETURN_STEPS));
         }
     }
 }
 
-/// Watches the resident memory, until this is dropped. It is only right for a node that has its process to itself.
+/// Watches the resident memory and the sockets, until this is dropped. It is only right for a node that has its process
+/// to itself.
 pub(crate) async fn relieve_forever(memory: Memory, tables: TableBudget) {
+    if resident_bytes().is_none() {
+        tracing::warn!("the resident memory cannot be read, so no entries are evicted near the memory limit");
+    }
     let mut room = Room::new(memory);
     loop {
         // A reading fails while the process has no free file descriptor.
@@ -55,16 +60,18 @@ pub(crate) async fn relieve_forever(memory: Memory, tables: TableBudget) {
             continue;
         };
         let had_room = room.bytes > 0;
-        room.adjust(resident);
+        let sockets = cgroup::socket_bytes().unwrap_or(0);
+        room.adjust(resident + sockets);
         if room.bytes > 0 && !had_room {
             tracing::info!(
                 resident,
+                sockets,
                 limit = memory.limit,
                 "evicting entries to stay within the memory limit"
             );
         }
         tables.set_extra_room(room.bytes);
-        let is_idle = room.bytes == 0 && resident < room.threshold / 2;
+        let is_idle = room.bytes == 0 && resident + sockets < room.threshold / 2;
         sleep(if is_idle { IDLE_INTERVAL } else { INTERVAL }).await;
     }
 }

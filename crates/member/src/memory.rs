@@ -1,13 +1,14 @@
 //! Memory: the limit of the process, the groups' share of it, and the working memory.
 
 use std::fmt;
-use std::fs;
 
 pub use groupcache_memory::account::MemoryAccount;
 pub use groupcache_memory::budget::{Budget, GroupId, Reservation};
 use groupcache_memory::working_memory::WorkingMemory;
 use groupcache_process::process_metrics::host_memory_bytes;
 use thiserror::Error;
+
+pub mod cgroup;
 
 /// Default percentage of the limit for the budgets of all groups together. The rest is for the working memory, the
 /// process and the allocator.
@@ -40,9 +41,6 @@ const MAX_TABLES_DIVISOR: u64 = 16;
 /// However much the groups take, the working memory is 1/16 of the limit, and at least this much.
 const MIN_WORKING_DIVISOR: u64 = 16;
 const MIN_WORKING_BYTES: u64 = 8 << 20;
-
-/// A limit above this means "unlimited", which cgroup v1 represents as a number near 2^63.
-const UNLIMITED_BYTES: u64 = 1 << 50;
 
 /// The largest page size. The kernel rounds a container's limit down to whole pages, so a limit that is lower by less
 /// than this counts as the configured one.
@@ -81,7 +79,7 @@ impl Memory {
     /// Determines the limit: `configured` or the container's, whichever is smaller; without either the host's memory.
     #[must_use]
     pub fn detect(configured: Option<u64>, groups_percent: u32) -> Self {
-        Self::of(configured, cgroup_limit(), host_memory_bytes(), groups_percent)
+        Self::of(configured, cgroup::memory_limit(), host_memory_bytes(), groups_percent)
     }
 
     /// A new account for the memory in flight.
@@ -140,7 +138,7 @@ impl Memory {
     /// Whether this limit is more than half of the container's, which then has no room for unbounded socket buffers.
     #[must_use]
     pub fn fills_container(&self) -> bool {
-        cgroup_limit().is_some_and(|container| self.limit > container / 2)
+        cgroup::memory_limit().is_some_and(|container| self.limit > container / 2)
     }
 
     fn of(
@@ -202,41 +200,6 @@ pub fn parse_bytes(text: &str) -> Result<u64, InvalidBytes> {
         .ok()
         .and_then(|n| n.checked_mul(factor))
         .ok_or_else(|| InvalidBytes(text.to_owned()))
-}
-
-/// The memory limit of this process's cgroup, or of a parent group if that is lower. `None` without cgroups.
-fn cgroup_limit() -> Option<u64> {
-    let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let texts = limit_files(&own).into_iter().filter_map(|path| fs::read_to_string(path).ok());
-    texts.filter_map(|text| limit(&text)).min()
-}
-
-/// The files that may contain a limit. Inside a container, its group is mounted as the root. Outside, the group and its
-/// parents have their own paths.
-fn limit_files(own: &str) -> Vec<String> {
-    let mut files = Vec::new();
-    let mut add = |root: &str, path: &str, file: &str| {
-        let parents = path.match_indices('/').map(|(end, _)| &path[..end]).filter(|path| !path.is_empty());
-        files.extend(parents.chain([path]).map(|path| format!("{root}{path}/{file}")));
-    };
-    for line in own.lines() {
-        let mut fields = line.splitn(3, ':');
-        if let (Some(_), Some(controllers), Some(path)) = (fields.next(), fields.next(), fields.next()) {
-            let path = path.trim_end_matches('/');
-            if controllers.is_empty() {
-                add("/sys/fs/cgroup", path, "memory.max");
-            } else if controllers.split(',').any(|c| c == "memory") {
-                add("/sys/fs/cgroup/memory", path, "memory.limit_in_bytes");
-            }
-        }
-    }
-    files.push("/sys/fs/cgroup/memory.max".to_owned());
-    files.push("/sys/fs/cgroup/memory/memory.limit_in_bytes".to_owned());
-    files
-}
-
-fn limit(text: &str) -> Option<u64> {
-    text.trim().parse().ok().filter(|bytes| *bytes < UNLIMITED_BYTES)
 }
 
 /// Exact to the byte, like the validation rule of the CacheCluster: a configuration that passes there must fit here.
@@ -313,26 +276,5 @@ mod tests {
         for wrong in ["", "Mi", "-1", "1.5Gi", "12 parsecs", "99999999999Gi"] {
             assert!(parse_bytes(wrong).is_err(), "{wrong}");
         }
-    }
-
-    #[test]
-    fn both_versions_of_cgroups_are_supported() {
-        let v1 = limit_files("5:cpu,memory:/kubepods/pod1\n");
-        assert_eq!(
-            v1[..2],
-            [
-                "/sys/fs/cgroup/memory/kubepods/memory.limit_in_bytes",
-                "/sys/fs/cgroup/memory/kubepods/pod1/memory.limit_in_bytes"
-            ]
-        );
-        assert_eq!(limit_files("0::/\n")[0], "/sys/fs/cgroup/memory.max");
-        let v2 = limit_files("0::/system.slice/cache.service\n");
-        assert_eq!(
-            v2[0], "/sys/fs/cgroup/system.slice/memory.max",
-            "a limit of the parent group applies, too"
-        );
-        assert_eq!(limit("max\n"), None);
-        assert_eq!(limit("9223372036854771712\n"), None);
-        assert_eq!(limit("268435456\n"), Some(256 << 20));
     }
 }

@@ -163,12 +163,12 @@ impl WorkingMemory {
         }
     }
 
-    /// Makes the kernel's send buffers of new connections count. Slow clients then get fewer large values at a time.
+    /// Makes the kernel's buffers of new connections count. Slow clients then get fewer large values at a time.
     pub fn cover_sockets(&self) {
         self.0.covers_sockets.store(true, Ordering::Relaxed);
     }
 
-    /// Whether send buffers count.
+    /// Whether the kernel's buffers count.
     #[must_use]
     pub fn covers_sockets(&self) -> bool {
         self.0.covers_sockets.load(Ordering::Relaxed)

@@ -14,7 +14,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
+use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -36,6 +36,7 @@ const DEFAULT_WORKERS: usize = 8;
 /// The default of `--max-connections`.
 const CONNECTIONS: usize = 4096;
 const WRITERS: usize = 8;
+const LARGE_WRITERS: usize = 200;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// A value that is just too small to need a send permit.
 const SMALL_KEY: &str = "3900-small";
@@ -182,13 +183,52 @@ impl LimitedNode {
             Crowd { name: "unread values", port, clients: 256, bytes: http_get("1000000-large").into() };
         let _clients = self.survived(crowd.name, crowd.connect(crowd.clients))?;
         let mut last = 0;
-        wait::until("the send buffers to stop growing", TIMEOUT, || {
-            let now = send_buffer_bytes(port)? >> 20;
+        wait::until("the sockets to stop growing", TIMEOUT, || {
+            let now = socket_bytes(port)? >> 20;
             ensure!(now <= std::mem::replace(&mut last, now) && now > 0, "{now} MiB");
             Ok(())
         })?;
         let process = self.anonymous_mib()?;
-        ensure!(process + last < LIMIT_MIB, "{process} MiB in the process, and {last} MiB in send buffers");
+        ensure!(process + last < LIMIT_MIB, "{process} MiB in the process, and {last} MiB in sockets");
+        Ok(())
+    }
+
+    /// Lets many clients write large values, most of which wait in their sockets. Those must fit beside the process.
+    fn serve_large_writers(&mut self) -> Result<()> {
+        self.wait_until_recovered()?;
+        let pid = self.nodes.nodes[0].process()?.id();
+        let port = self.node().redis();
+        let mut peak = 0;
+        thread::scope(|scope| -> Result<()> {
+            let mut writers = Vec::new();
+            for _ in 0..LARGE_WRITERS {
+                let mut redis = Connection::open(port, TIMEOUT)?;
+                // Alone, so that the kernel finds the client fast, and grows its buffer.
+                self.write_large(&mut redis, 1)?;
+                writers.push(redis);
+            }
+            let node = &*self;
+            let writers: Vec<_> = writers
+                .into_iter()
+                .map(|mut redis| scope.spawn(move || node.write_large(&mut redis, 2)))
+                .collect();
+            wait::until("the writers to finish", TIMEOUT, || {
+                peak = peak.max(ResidentMemory::of(pid)?.anonymous_kib * 1024 + socket_bytes(port)?);
+                ensure!(writers.iter().all(ScopedJoinHandle::is_finished), "some are writing");
+                Ok(())
+            })?;
+            writers.into_iter().try_for_each(|writer| writer.join().expect("a writer has panicked"))
+        })?;
+        ensure!(peak >> 20 < LIMIT_MIB, "{} MiB in the process and its sockets", peak >> 20);
+        Ok(())
+    }
+
+    fn write_large(&self, redis: &mut Connection, count: usize) -> Result<()> {
+        for _ in 0..count {
+            let key = self.next_key.fetch_add(1, Ordering::Relaxed);
+            let reply = redis.call(&["SET", &key.to_string(), value(key, 1_000_000)])?;
+            ensure!(reply == "+OK", "a large SET: {reply}");
+        }
         Ok(())
     }
 
@@ -355,16 +395,16 @@ fn connect_eagerly(port: SocketAddr) -> io::Result<TcpStream> {
     }
 }
 
-/// What the kernel holds for the clients of a port.
-fn send_buffer_bytes(port: SocketAddr) -> Result<u64> {
+/// What the kernel holds for the clients of a port, in both directions.
+fn socket_bytes(port: SocketAddr) -> Result<u64> {
     let suffix = format!(":{:04X}", port.port());
     let mut bytes = 0;
     for line in fs::read_to_string("/proc/net/tcp")?.lines() {
         if let [_, local, _, _, queues, ..] = line.split_whitespace().collect::<Vec<_>>()[..]
             && local.ends_with(&suffix)
-            && let Some((send_queue, _)) = queues.split_once(':')
+            && let Some((unsent, unread)) = queues.split_once(':')
         {
-            bytes += u64::from_str_radix(send_queue, 16)?;
+            bytes += u64::from_str_radix(unsent, 16)? + u64::from_str_radix(unread, 16)?;
         }
     }
     Ok(bytes)
@@ -392,6 +432,7 @@ fn a_full_node_is_not_killed_at_its_memory_limit() {
     node.overwrite_without_page_faults().unwrap();
     node.serve_idle_pools().unwrap();
     node.serve_unread_values().unwrap();
+    node.serve_large_writers().unwrap();
     node.serve_paused_streams().unwrap();
     drop(node);
 

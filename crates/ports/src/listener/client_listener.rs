@@ -20,6 +20,7 @@ use crate::accepting::{Accepted, Acceptor, Opening, prepare_socket};
 use crate::client_queue::{ClientQueue, QueuedWaker};
 use crate::listener::port::BACKLOG;
 use crate::listener::queued_socket::{QueuedPort, QueuedSocket};
+use crate::listener::receive_buffer::ReceiveBuffer;
 use groupcache_memory::working_memory::WorkingMemory;
 
 /// A turn accepts this many connections, and one more for every [`WAITING_PER_ACCEPT`] in the queue.
@@ -150,7 +151,9 @@ impl Acceptor for ClientListener {
             let (stream, address, waited) = self.next_connection().await?;
             self.left_in_turn -= 1;
             self.accepted += 1;
-            let socket = QueuedSocket::new(prepare_socket(stream, budget), Arc::clone(&self.port), waited);
+            let receive_buffer = ReceiveBuffer::of(&stream, &budget);
+            let socket = prepare_socket(stream, budget);
+            let socket = QueuedSocket::new(socket, receive_buffer, Arc::clone(&self.port), waited);
             let queued = Some(socket.waker());
             Ok(Box::pin(ready(Ok(Accepted { queued, address: Some(address), ..Accepted::new(socket) })))
                 as Opening)
