@@ -10,7 +10,7 @@ const RELOAD_MS = 1000;
 
 export class BearerToken {
   readonly #file: string | undefined;
-  #token: string | undefined;
+  #header: string | undefined;
   #readAt = performance.now();
 
   constructor({ token, tokenFile }: ClientOptions) {
@@ -19,40 +19,41 @@ export class BearerToken {
     }
     this.#file = tokenFile;
     if (tokenFile !== undefined) {
-      this.#token = readToken(tokenFile);
+      this.#header = readToken(tokenFile);
     } else if (token !== undefined) {
-      this.#token = parseToken(token, "the option token");
+      this.#header = parseToken(token, "the option token");
     } else {
-      this.#token = parseToken(process.env.GROUPCACHE_TOKEN ?? "", "the environment variable GROUPCACHE_TOKEN");
+      this.#header = parseToken(process.env.GROUPCACHE_TOKEN ?? "", "the environment variable GROUPCACHE_TOKEN");
     }
   }
 
-  headers(): Record<string, string> {
+  /** The value of the header, if there is a token. */
+  authorization(): string | undefined {
     if (this.#file !== undefined && performance.now() - this.#readAt >= RELOAD_MS) {
       this.#readAt = performance.now();
       try {
-        this.#token = readToken(this.#file);
+        this.#header = readToken(this.#file);
       } catch {
         // The file is being replaced. The previous token stays valid during a rotation.
       }
     }
-    return this.#token === undefined ? {} : { authorization: `Bearer ${this.#token}` };
+    return this.#header;
   }
 }
 
 function readToken(file: string): string {
-  const token = parseToken(readFileSync(file, "utf8"), `the token file ${file}`);
-  if (token === undefined) {
+  const header = parseToken(readFileSync(file, "utf8"), `the token file ${file}`);
+  if (header === undefined) {
     throw new TypeError(`the token file ${file} is empty`);
   }
-  return token;
+  return header;
 }
 
-/** Empty text means no token. The error never shows the text, because it ends up in logs. */
+/** Returns the header. Empty text means no token. The error never shows the text, because it ends up in logs. */
 function parseToken(text: string, source: string): string | undefined {
   const token = text.trim();
   if (!/^[ -~]*$/.test(token)) {
     throw new TypeError(`${source} has characters other than printable ASCII; it must contain only the token`);
   }
-  return token === "" ? undefined : token;
+  return token === "" ? undefined : `Bearer ${token}`;
 }

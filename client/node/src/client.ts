@@ -3,7 +3,6 @@
 import { CacheManager } from "./cache-manager.js";
 import { Cluster } from "./cluster.js";
 import { FailedRemovals } from "./failed-removals.js";
-import { GetSlots } from "./get-slots.js";
 import { GroupApi } from "./group-api.js";
 import { Group } from "./group.js";
 import { checkText } from "./keys.js";
@@ -27,7 +26,6 @@ export class Client {
   readonly #options: ClientOptions;
   readonly #timeouts: Timeouts;
   readonly #cluster: Cluster;
-  readonly #slots: GetSlots;
   readonly #failedRemovals: FailedRemovals | undefined;
   readonly #bypass: () => boolean;
   readonly #sameTicks = { gets: new SameTick("gets"), results: new SameTick("results") };
@@ -44,8 +42,7 @@ export class Client {
     this.#options = options;
     this.#timeouts = timeoutsOf(this.#options);
     this.#bypass = bypassOf(this.#options);
-    this.#slots = new GetSlots(this.#timeouts);
-    this.#cluster = new Cluster(addresses.split(","), this.#options, this.#timeouts.nodeTimeoutMs);
+    this.#cluster = new Cluster(addresses.split(","), this.#options, this.#timeouts);
     if (this.#options.repeatFailedRemovals ?? true) {
       this.#failedRemovals = new FailedRemovals(this.#cluster, this.#timeouts.writeTimeoutMs);
     }
@@ -67,13 +64,14 @@ export class Client {
    */
   async close(): Promise<void> {
     await this.#failedRemovals?.close();
+    this.#cluster.disconnect();
   }
 
   #partsOf(name: string): GroupParts {
     let parts = this.#groups.get(name);
     if (parts === undefined) {
       checkText("the name of a group", name);
-      const api = new GroupApi(name, this.#cluster, this.#slots, this.#timeouts);
+      const api = new GroupApi(name, this.#cluster, this.#timeouts);
       const report = new Report(name, this.#options.onWarning);
       const isOff = this.#options.mode === "off";
       const remover = new Remover(api, report, this.#failedRemovals, isOff);

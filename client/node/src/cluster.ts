@@ -1,45 +1,51 @@
-// Spreads requests over the nodes, and resends them if a node fails.
+// Sends each request to the owner of its key, and to another node if that one fails.
 //
 // Every request of this client is safe to resend, and to arrive late: a Get changes nothing, a removal only causes a
-// load, and a token is valid once and only until its key is removed. That is why the client never sends a PUT.
+// load, or else expires, and a result counts only on its own stream, and only until its key is removed.
 
 import { performance } from "node:perf_hooks";
 
 import { Address, parseAddress } from "./address.js";
-import { Endpoint } from "./endpoint.js";
+import type { Connection } from "./connection.js";
+import { Endpoint, type Surroundings } from "./endpoint.js";
 import { CacheError, messageOf } from "./errors.js";
-import { errorOf, isWrongPort, problemOf, type Request, type Response } from "./messages.js";
-import type { ClientOptions } from "./options.js";
+import { Failure } from "./failure.js";
+import type { ClientOptions, Timeouts } from "./options.js";
+import { Placement } from "./placement.js";
 import { Transport } from "./transport.js";
 
 /** Enough for a connection that was closed while idle and a node that is down, and bounds the wait in an outage. */
 const MAX_ATTEMPTS = 3;
 
-interface Attempts {
-  /** The node to try first. */
-  preferred?: Endpoint;
+export type Request<T> = (connection: Connection, timeoutMs: number) => Promise<T>;
+
+interface Route {
+  group: string;
+  /** Without one, any node will do. */
+  key?: string | undefined;
   /** For all attempts together, on the clock of `performance.now`. */
   deadline?: number;
-}
-
-export interface Reply {
-  response: Response;
-  endpoint: Endpoint;
 }
 
 export class Cluster {
   /** Called when a node answers after a request that none has answered. */
   onRecovery = () => {};
   readonly #addresses: Address[];
+  readonly #placement = new Placement();
+  #lastGroup = "";
   #turn = Math.floor(Math.random() * 1000);
   #isDown = false;
 
-  constructor(addresses: readonly string[], options: ClientOptions, nodeTimeoutMs: number) {
-    const transport = new Transport(options);
+  constructor(addresses: readonly string[], options: ClientOptions, timeouts: Timeouts) {
+    const transport = new Transport(options, timeouts);
     const urls = addresses.map((address) => parseAddress(address.trim(), options.tls !== undefined));
-    const suspectAll = () => this.#endpoints().forEach((endpoint) => endpoint.suspect());
+    const surroundings: Surroundings = {
+      probedGroup: () => this.#lastGroup,
+      onSuspect: () => this.#endpoints().forEach((endpoint) => endpoint.suspect()),
+      onOwners: (names) => void this.#placement.setOwners(names),
+    };
     this.#addresses = urls.map(
-      (url) => new Address(url, (ip) => new Endpoint({ url, ip }, transport, nodeTimeoutMs, suspectAll), nodeTimeoutMs),
+      (url) => new Address(url, (ip) => new Endpoint({ url, ip }, transport, surroundings), timeouts.nodeTimeoutMs),
     );
   }
 
@@ -48,31 +54,41 @@ export class Cluster {
     return this.#isDown;
   }
 
-  /** Throws a CacheError with the code `unavailable` if no node answers. */
-  async send(request: Request, { preferred, deadline = Infinity }: Attempts = {}): Promise<Reply> {
-    const tried = new Set<Endpoint>();
+  /** Throws the node's Failure, or a CacheError with the code `unavailable` if no node answers. */
+  async send<T>(request: Request<T>, { group, key, deadline = Infinity }: Route): Promise<T> {
+    this.#lastGroup = group;
+    const tried: Endpoint[] = [];
     let failure: string | undefined;
-    for (let attempt = 0; attempt < MAX_ATTEMPTS && performance.now() < deadline; attempt++) {
-      const endpoint = attempt === 0 && preferred?.isHealthy ? preferred : await this.#choose(tried);
+    while (tried.length < MAX_ATTEMPTS && performance.now() < deadline) {
+      const lookups = this.#refresh();
+      if (lookups !== undefined) {
+        await lookups;
+      }
+      const endpoint = this.#choose(key, tried);
       if (endpoint === undefined) {
         break;
       }
-      tried.add(endpoint);
+      tried.push(endpoint);
       try {
-        const timeoutMs = Math.max(1, Math.min(request.timeoutMs, deadline - performance.now()));
-        const response = await endpoint.send({ ...request, timeoutMs });
-        if (!isFailureOfNode(response)) {
-          this.#noteAnswer();
-          return { response, endpoint };
-        }
-        failure = `${endpoint.name}: ${errorOf(response).message}`;
+        const response = await request(endpoint.connection, Math.max(1, Math.ceil(deadline - performance.now())));
+        this.#noteAnswer();
+        return response;
       } catch (error) {
+        if (error instanceof Failure && !error.isOfNode) {
+          this.#noteAnswer();
+          throw error;
+        }
         failure = `${endpoint.name}: ${messageOf(error)}`;
       }
       endpoint.avoid();
     }
     this.#isDown = true;
     throw new CacheError("unavailable", failure ?? this.#whyNoAttempt());
+  }
+
+  /** Closes the connections once their calls have ended. Later calls open new ones. */
+  disconnect(): void {
+    this.#endpoints().forEach((endpoint) => endpoint.disconnect());
   }
 
   /** Waits for the probes of hung nodes that are under way, and returns whether one of those nodes is back. */
@@ -89,14 +105,18 @@ export class Cluster {
     }
   }
 
-  async #choose(tried: Set<Endpoint>): Promise<Endpoint | undefined> {
-    const hasHealthy = this.#endpoints().some((endpoint) => endpoint.isHealthy);
+  /** Starts the lookups that are due, and returns what a request should wait for. */
+  #refresh(): Promise<unknown> | undefined {
+    const hasHealthy = this.#addresses.some(({ endpoints }) => endpoints.some((endpoint) => endpoint.isHealthy));
     const lookups = this.#addresses.map((address) => address.refresh(!hasHealthy));
     if (!hasHealthy) {
-      await this.#waitForLookups(lookups);
-    } else if (lookups.some((lookup) => lookup !== undefined)) {
-      await Promise.all(lookups);
+      return this.#waitForLookups(lookups);
     }
+    return lookups.some((lookup) => lookup !== undefined) ? Promise.all(lookups) : undefined;
+  }
+
+  /** Without a connection to the owner, calls go to all nodes in turn, which also finds a node that is back. */
+  #choose(key: string | undefined, tried: Endpoint[]): Endpoint | undefined {
     const usable = [];
     for (const endpoint of this.#endpoints()) {
       if (endpoint.isHung) {
@@ -105,8 +125,13 @@ export class Cluster {
         usable.push(endpoint);
       }
     }
-    const untried = usable.filter((endpoint) => !tried.has(endpoint));
+    const untried = usable.filter((endpoint) => !tried.includes(endpoint));
     const healthy = untried.filter((endpoint) => endpoint.isHealthy);
+    const ownerName = key === undefined || healthy.length < 2 ? undefined : this.#placement.ownerOf(key);
+    const owner = ownerName && healthy.find((endpoint) => endpoint.node === ownerName);
+    if (owner) {
+      return owner;
+    }
     const best = [healthy, untried, usable].find((endpoints) => endpoints.length > 0);
     return best?.[this.#turn++ % best.length];
   }
@@ -135,9 +160,4 @@ export class Cluster {
     }
     return "no node has answered in time";
   }
-}
-
-/** True if another node may do better. It would not for an overloaded cache or a failed load. */
-function isFailureOfNode(response: Response): boolean {
-  return isWrongPort(response) || (response.status >= 500 && ["not-ready", ""].includes(problemOf(response).type));
 }

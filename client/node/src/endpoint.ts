@@ -1,10 +1,12 @@
-// One node as the client sees it: its requests, and whether it answers.
+// One node as the client sees it: its connections, and whether it answers.
 
 import { performance } from "node:perf_hooks";
 import { clearInterval, setInterval } from "node:timers";
 
-import type { Request, Response } from "./messages.js";
-import type { Exchange, Target, Transport } from "./transport.js";
+import { Connection, type ConnectionEvents } from "./connection.js";
+import { messageOf } from "./errors.js";
+import { Failure } from "./failure.js";
+import type { Target, Transport } from "./transport.js";
 
 /** The node timeout is counted in ticks, so that a blocked event loop, which misses them, does not blame the node. */
 const TICKS = 8;
@@ -14,12 +16,23 @@ const SUSPECT_TICK = 3;
 /** For this long after a failure, other nodes are preferred. */
 const AVOID_MS = 5000;
 
+/** What an endpoint needs from its cluster. */
+export interface Surroundings {
+  /** Any group that the client uses. */
+  probedGroup(): string;
+  onSuspect(): void;
+  onOwners(names: readonly string[]): void;
+}
+
 export class Endpoint {
+  /** The node's name in the list of owners, once it has told it. */
+  node: string | undefined;
   readonly #target: Target;
   readonly #transport: Transport;
-  readonly #timeoutMs: number;
-  readonly #onSuspect: () => void;
-  readonly #exchanges = new Set<Exchange>();
+  readonly #cluster: Surroundings;
+  /** With those that only finish their calls. */
+  readonly #connections = new Set<Connection>();
+  #current: Connection | undefined;
   #ticker: NodeJS.Timeout | undefined;
   #silentTicks = 0;
   #probe: Promise<void> | undefined;
@@ -27,11 +40,25 @@ export class Endpoint {
   #isHung = false;
   #failedAt: number | undefined;
 
-  constructor(target: Target, transport: Transport, timeoutMs: number, onSuspect: () => void) {
+  readonly #events: ConnectionEvents = {
+    onCall: () => (this.#ticker ??= setInterval(() => this.#tick(), this.#timeoutMs / TICKS).unref()),
+    onData: () => this.#heard(),
+    onOwners: ({ node, owners }) => {
+      if (node !== "") {
+        this.node = node;
+        this.#cluster.onOwners(owners);
+      }
+    },
+    onClose: (connection) => this.#connections.delete(connection),
+  };
+
+  constructor(target: Target, transport: Transport, cluster: Surroundings) {
     this.#target = target;
     this.#transport = transport;
-    this.#timeoutMs = timeoutMs;
-    this.#onSuspect = onSuspect;
+    this.#cluster = cluster;
+    // Calls can be routed to it only once it has told its name. The ticks end an attempt to connect that hangs.
+    this.#connect();
+    this.#events.onCall();
   }
 
   get ip(): string {
@@ -56,21 +83,18 @@ export class Endpoint {
     return this.#probe;
   }
 
+  /** The connection for new calls. */
+  get connection(): Connection {
+    return this.#current?.takesCalls ? this.#current : this.#connect();
+  }
+
   avoid(): void {
     this.#failedAt = performance.now();
   }
 
-  async send(request: Request): Promise<Response> {
-    const exchange = this.#transport.send(this.#target, request);
-    this.#exchanges.add(exchange);
-    this.#startTicker();
-    try {
-      const response = await exchange.response;
-      this.#heard();
-      return response;
-    } finally {
-      this.#exchanges.delete(exchange);
-    }
+  /** Closes the connection once its calls have ended. */
+  disconnect(): void {
+    this.#current?.retire();
   }
 
   /** Another node seems to hang. If this one does too, both are given up together, and no call waits for each in turn. */
@@ -80,31 +104,39 @@ export class Endpoint {
     }
     this.#isSuspect = true;
     this.#silentTicks = Math.max(this.#silentTicks, SUSPECT_TICK);
-    this.#startTicker();
     this.probe();
   }
 
-  /** A Get that waits for a load is silent too. A node that works answers this unknown path at once. */
+  /** A Get that waits for a load is silent too. A node that works answers a probe at once. */
   probe(): void {
-    if (this.#probe !== undefined) {
-      return;
-    }
-    const request = { purpose: "probe", method: "GET", path: "/", timeoutMs: this.#timeoutMs } as const;
-    const { response } = this.#transport.send(this.#target, request);
-    this.#probe = response.then(
-      () => {
-        this.#probe = undefined;
+    this.#probe ??= this.#sendProbe().finally(() => (this.#probe = undefined));
+  }
+
+  get #timeoutMs(): number {
+    return this.#transport.timeouts.nodeTimeoutMs;
+  }
+
+  #connect(): Connection {
+    this.#current?.retire();
+    this.#current = new Connection(this.#target, this.#transport, this.#events);
+    this.#connections.add(this.#current);
+    return this.#current;
+  }
+
+  async #sendProbe(): Promise<void> {
+    try {
+      // The ticks end it first.
+      await this.connection.session.probe(
+        { timeoutMs: 2 * this.#timeoutMs, isBackground: true },
+        this.#cluster.probedGroup(),
+      );
+    } catch (error) {
+      // A node that shuts down refuses connections, but still answers the calls that it has.
+      if (messageOf(error).includes("ECONNREFUSED")) {
         this.#heard();
-      },
-      (error: NodeJS.ErrnoException) => {
-        this.#probe = undefined;
-        // A node that shuts down refuses connections, but still answers the requests that it has.
-        if (error.code === "ECONNREFUSED") {
-          this.#heard();
-          this.avoid();
-        }
-      },
-    );
+        this.avoid();
+      }
+    }
   }
 
   #heard(): void {
@@ -113,12 +145,8 @@ export class Endpoint {
     this.#isHung = false;
   }
 
-  #startTicker(): void {
-    this.#ticker ??= setInterval(() => this.#tick(), this.#timeoutMs / TICKS).unref();
-  }
-
   #tick(): void {
-    if (this.#exchanges.size === 0 && !this.#isSuspect) {
+    if (!this.#isSuspect && ![...this.#connections].some((connection) => connection.isWaiting)) {
       clearInterval(this.#ticker);
       this.#ticker = undefined;
       this.#silentTicks = 0;
@@ -129,13 +157,13 @@ export class Endpoint {
       this.#isHung = true;
       this.#isSuspect = false;
       this.#silentTicks = 0;
-      for (const exchange of this.#exchanges) {
-        exchange.fail(new Error(`no answer for ${this.#timeoutMs} ms`));
-      }
+      const failure = new Failure(`no answer for ${this.#timeoutMs} ms`);
+      this.#connections.forEach((connection) => connection.fail(failure));
+      this.#connections.clear();
     } else if (this.#silentTicks >= PROBE_TICK) {
       this.probe();
       if (this.#silentTicks === SUSPECT_TICK) {
-        this.#onSuspect();
+        this.#cluster.onSuspect();
       }
     }
   }

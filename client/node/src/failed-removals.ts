@@ -1,11 +1,12 @@
 // Keeps the removals that have failed, and repeats them until they succeed.
 
-import { performance } from "node:perf_hooks";
 import { clearTimeout, setTimeout } from "node:timers";
 import { setImmediate as nextTurn } from "node:timers/promises";
 
 import type { Cluster } from "./cluster.js";
-import { type Collection, errorOf, problemOf, READ_THROUGH_ONLY, type Response } from "./messages.js";
+import { CacheError, isUnavailable, messageOf } from "./errors.js";
+import { reasonOf } from "./failure.js";
+import type { Collection, GroupApi } from "./group-api.js";
 import { type EndOfProcess, unwatchProcess, watchProcess } from "./process-end.js";
 import type { LossCause, Report } from "./report.js";
 
@@ -15,13 +16,18 @@ const MAX_TAGS_AND_PREFIXES = 1000;
 const FIRST_PAUSE_MS = 100;
 const MAX_PAUSE_MS = 2000;
 
-export interface Removal {
+export interface FailedRemoval {
+  api: GroupApi;
   collection: Collection;
-  path: string;
+  name: string;
   /** That of its group. */
   report: Report;
   /** Most calls of `set` follow a miss and have nothing to remove, so they give way to other removals. */
   isOfSet?: boolean;
+}
+
+interface Removal extends FailedRemoval {
+  id: string;
 }
 
 type Result = { outcome: "done" | "unavailable" } | { outcome: "refused"; reason: string };
@@ -29,7 +35,7 @@ type Result = { outcome: "done" | "unavailable" } | { outcome: "refused"; reason
 export class FailedRemovals implements EndOfProcess {
   readonly #cluster: Cluster;
   readonly #timeoutMs: number;
-  /** By path, in the order in which they are repeated. A path is in at most one of them. */
+  /** By id, in the order in which they are repeated. An id is in at most one of them. */
   readonly #removals = new Map<string, Removal>();
   readonly #ofSets = new Map<string, Removal>();
   #keys = 0;
@@ -45,19 +51,20 @@ export class FailedRemovals implements EndOfProcess {
     cluster.onRecovery = () => this.#hurry();
   }
 
-  add(removal: Removal): void {
+  add(failed: FailedRemoval): void {
+    const removal = { ...failed, id: JSON.stringify([failed.api.group, failed.collection, failed.name]) };
     const isKey = removal.collection === "keys";
     const isFull = isKey ? this.#keys >= MAX_KEYS : this.#size - this.#keys >= MAX_TAGS_AND_PREFIXES;
-    if (isFull && this.#find(removal.path) === undefined) {
+    if (isFull && this.#find(removal.id) === undefined) {
       const lost = (isKey && !removal.isOfSet ? firstOf(this.#ofSets) : undefined) ?? removal;
       const limits = `${MAX_KEYS} keys and ${MAX_TAGS_AND_PREFIXES} tags or prefixes`;
       lost.report.lostRemoval("full", `a client keeps at most ${limits}`);
       if (lost === removal) {
         return;
       }
-      this.#delete(lost.path);
+      this.#delete(lost.id);
     }
-    this.#append(this.#removals.has(removal.path) ? { ...removal, isOfSet: false } : removal);
+    this.#append(this.#removals.has(removal.id) ? { ...removal, isOfSet: false } : removal);
     if (!this.#isRepeating) {
       void this.#repeatAll();
     }
@@ -114,16 +121,16 @@ export class FailedRemovals implements EndOfProcess {
 
   #next(previous?: Removal): Removal | undefined {
     // A removal that keeps failing, as in another group, must not block those of sets for ever.
-    const isTurnOfSets = previous !== undefined && this.#removals.has(previous.path) && this.#closing === undefined;
+    const isTurnOfSets = previous !== undefined && this.#removals.has(previous.id) && this.#closing === undefined;
     return (isTurnOfSets ? firstOf(this.#ofSets) : undefined) ?? firstOf(this.#removals) ?? firstOf(this.#ofSets);
   }
 
   /** Returns false if the cache is unavailable. */
   async #repeat(removal: Removal): Promise<boolean> {
-    const result = await this.#send(removal);
+    const result = await send(removal);
     // If it has failed again meanwhile, this repeat may have preceded that change of the source, so it does not count.
-    if (this.#find(removal.path) === removal) {
-      this.#delete(removal.path);
+    if (this.#find(removal.id) === removal) {
+      this.#delete(removal.id);
       if (result.outcome === "unavailable") {
         // Behind the others, which may be for a group that works.
         this.#append(removal);
@@ -132,18 +139,6 @@ export class FailedRemovals implements EndOfProcess {
       }
     }
     return result.outcome !== "unavailable";
-  }
-
-  async #send({ collection, path }: Removal): Promise<Result> {
-    const headers = collection === "keys" ? READ_THROUGH_ONLY : {};
-    const request = { purpose: "repeat", method: "DELETE", path, headers, timeoutMs: this.#timeoutMs } as const;
-    let reply;
-    try {
-      reply = await this.#cluster.send(request, { deadline: performance.now() + this.#timeoutMs });
-    } catch {
-      return { outcome: "unavailable" };
-    }
-    return resultOf(reply.response);
   }
 
   #pause(): Promise<void> {
@@ -162,8 +157,8 @@ export class FailedRemovals implements EndOfProcess {
   }
 
   #giveUp(cause: LossCause, reason: string): void {
-    for (const { path, report } of [...this.#removals.values(), ...this.#ofSets.values()]) {
-      this.#delete(path);
+    for (const { id, report } of [...this.#removals.values(), ...this.#ofSets.values()]) {
+      this.#delete(id);
       report.lostRemoval(cause, reason);
     }
   }
@@ -172,8 +167,8 @@ export class FailedRemovals implements EndOfProcess {
     return this.#removals.size + this.#ofSets.size;
   }
 
-  #find(path: string): Removal | undefined {
-    return this.#removals.get(path) ?? this.#ofSets.get(path);
+  #find(id: string): Removal | undefined {
+    return this.#removals.get(id) ?? this.#ofSets.get(id);
   }
 
   #listOf(removal: Removal): Map<string, Removal> {
@@ -181,15 +176,15 @@ export class FailedRemovals implements EndOfProcess {
   }
 
   #append(removal: Removal): void {
-    this.#delete(removal.path);
-    this.#listOf(removal).set(removal.path, removal);
+    this.#delete(removal.id);
+    this.#listOf(removal).set(removal.id, removal);
     this.#count(removal, 1);
   }
 
-  #delete(path: string): void {
-    const removal = this.#find(path);
+  #delete(id: string): void {
+    const removal = this.#find(id);
     if (removal !== undefined) {
-      this.#listOf(removal).delete(path);
+      this.#listOf(removal).delete(id);
       this.#count(removal, -1);
     }
   }
@@ -206,18 +201,18 @@ function firstOf(list: Map<string, Removal>): Removal | undefined {
   return list.values().next().value;
 }
 
-function resultOf(response: Response): Result {
-  if (response.status === 204) {
+async function send({ api, collection, name }: Removal): Promise<Result> {
+  try {
+    await api.repeat(collection, name);
     return { outcome: "done" };
+  } catch (error) {
+    // A node means a key-value group, or a name that no entry can have. Nothing is lost then.
+    if (error instanceof CacheError && error.code === "invalid" && reasonOf(error) !== "") {
+      return { outcome: "done" };
+    }
+    if (isUnavailable(error) && reasonOf(error) !== "UNSUPPORTED") {
+      return { outcome: "unavailable" };
+    }
+    return { outcome: "refused", reason: messageOf(error) };
   }
-  const { code, message } = errorOf(response);
-  const { type } = problemOf(response);
-  // A node means a key-value group, or a name that no entry can have. Nothing is lost then.
-  if (code === "invalid" && type !== "") {
-    return { outcome: "done" };
-  }
-  if (code === "unavailable" && type !== "unsupported") {
-    return { outcome: "unavailable" };
-  }
-  return { outcome: "refused", reason: message };
 }

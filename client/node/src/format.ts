@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from "node:util";
 import { decode, encode, MEDIA_TYPE } from "./encoding.js";
 import { messageOf } from "./errors.js";
 import { ttlOf, type ValueOptions } from "./options.js";
-import { tagHeaders } from "./tags.js";
+import { distinctTags } from "./tags.js";
 
 /** The largest value that a node accepts. */
 const MAX_VALUE_BYTES = 8 << 20;
@@ -15,9 +15,11 @@ export interface Entry {
   body: Uint8Array;
 }
 
-/** An entry with the headers that store it. */
+/** An entry with what the cache needs to store it. */
 export interface NewEntry extends Entry {
-  headers: Record<string, string>;
+  tags: readonly string[];
+  /** `undefined` leaves the group's TTL. */
+  ttlMs: number | undefined;
 }
 
 export type Encoded = { outcome: "encoded"; entry: NewEntry } | { outcome: "uncacheable"; reason: string };
@@ -50,13 +52,12 @@ export class Format<T> {
     if (body.length > MAX_VALUE_BYTES) {
       throw new RangeError(`it has ${body.length} bytes, and the limit is ${MAX_VALUE_BYTES}`);
     }
-    const headers = tagHeaders(typeof tags === "function" ? tags(value) : tags);
-    headers["content-type"] = this.contentType;
-    const ttl = ttlOf(typeof ttlMs === "function" ? ttlMs(value) : ttlMs);
-    if (ttl !== undefined) {
-      headers["groupcache-ttl-ms"] = String(ttl);
-    }
-    return { contentType: this.contentType, body, headers };
+    return {
+      contentType: this.contentType,
+      body,
+      tags: distinctTags(typeof tags === "function" ? tags(value) : tags),
+      ttlMs: ttlOf(typeof ttlMs === "function" ? ttlMs(value) : ttlMs),
+    };
   }
 
   /** Returns a new copy of the value. Throws if the entry is not one of this format. */

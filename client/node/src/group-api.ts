@@ -3,112 +3,158 @@
 import { performance } from "node:perf_hooks";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import type { Cluster } from "./cluster.js";
-import { isUnavailable } from "./errors.js";
+import type { Cluster, Request } from "./cluster.js";
+import { CacheError, isUnavailable } from "./errors.js";
+import { reasonOf } from "./failure.js";
 import type { Entry } from "./format.js";
-import type { GetSlots } from "./get-slots.js";
-import { LoadToken } from "./load-token.js";
-import { type Collection, entryOf, errorOf, pathOf, problemOf, type Response } from "./messages.js";
+import { LoadAttempt } from "./load-attempt.js";
+import { entryOf, REMOVE_MATCHING } from "./messages.js";
 import type { Timeouts } from "./options.js";
+import { OUTCOME_UNKNOWN, READ_THROUGH_ONLY, RemovalAttempts } from "./removal-attempts.js";
+import type { Reply } from "./session.js";
 
-/** A longer wait takes several Gets. Nodes allow 30 s, and a proxy may hide a hung node from the probes. */
-const MAX_GET_MS = 10_000;
+const LOOKUP_TIMEOUT_MS = 10_000;
 /** The pause before a removal is repeated. It doubles each time. */
 const FIRST_PAUSE_MS = 50;
+/** No group allows more. A key above the limit of a message would end the stream, with the other calls on it. */
+const MAX_KEY_BYTES = 8192;
 
 export type Answer =
   /** Both times are rounded down. `ttlSeconds` is what remains, or Infinity. A private entry is for one caller. */
   | { kind: "entry"; entry: Entry; ageSeconds: number; ttlSeconds: number; isPrivate: boolean }
-  | { kind: "token"; token: LoadToken }
+  | { kind: "load"; attempt: LoadAttempt }
   /** Another caller's load has failed or has ended with "not found", or no load was offered. */
   | { kind: "no value" };
+
+export type Collection = "keys" | "tags" | "prefixes";
 
 export class GroupApi {
   readonly group: string;
   readonly #cluster: Cluster;
-  readonly #slots: GetSlots;
   readonly timeouts: Timeouts;
 
-  constructor(group: string, cluster: Cluster, slots: GetSlots, timeouts: Timeouts) {
+  constructor(group: string, cluster: Cluster, timeouts: Timeouts) {
     this.group = group;
     this.#cluster = cluster;
-    this.#slots = slots;
     this.timeouts = timeouts;
   }
 
   /** Waits up to `waitMs` for another caller's load. */
-  get(key: string, waitMs: number): Promise<Answer> {
-    return this.#slots.run(() => this.#get(pathOf(this.group, "keys", key), performance.now() + waitMs));
+  async get(key: string, waitMs: number, depth = 0): Promise<Answer> {
+    const { group } = this;
+    const bytes = bytesOf(key);
+    const end = performance.now() + waitMs;
+    for (;;) {
+      const get = { group, key: bytes, depth, deadlineMs: Math.max(1, Math.ceil(end - performance.now())) };
+      // The node's deadline comes first, so that it asks no call to load that the client has given up.
+      const wait = { timeoutMs: get.deadlineMs + this.timeouts.nodeTimeoutMs };
+      try {
+        return answerOf(await this.#cluster.send(({ session }) => session.get(get, wait), { group, key }));
+      } catch (error) {
+        const reason = reasonOf(error);
+        if (reason === "LOADER_FAILED" || reason === "NOT_CACHED") {
+          return { kind: "no value" };
+        }
+        // A node limits the wait of each call.
+        if (reason !== "DEADLINE" || performance.now() >= end) {
+          throw error;
+        }
+      }
+    }
   }
 
   /** Neither starts a load nor waits for one. */
   async getIfCached(key: string): Promise<Answer> {
-    const path = pathOf(this.group, "keys", key);
-    const headers = { "cache-control": "only-if-cached" };
-    const request = { purpose: "get", method: "GET", path, headers, timeoutMs: MAX_GET_MS } as const;
-    const { response } = await this.#slots.run(() => this.#cluster.send(request));
-    return answerOf(response);
+    const { group } = this;
+    const get = { group, key: bytesOf(key), onlyIfCached: true } as const;
+    const response = await this.#cluster.send(
+      ({ lookups }) => lookups.call({ get }, { timeoutMs: LOOKUP_TIMEOUT_MS }),
+      {
+        group,
+        key,
+      },
+    );
+    return answerOf(response.get);
   }
 
-  /**
-   * Repeats the removal until it succeeds, is rejected, or the write timeout has passed. With `failsFast`, it also ends
-   * when no node answers.
-   */
-  async remove(collection: Collection, name?: string, headers = {}, failsFast = false): Promise<void> {
-    const path = pathOf(this.group, collection, name);
-    const { writeTimeoutMs } = this.timeouts;
-    const deadline = performance.now() + writeTimeoutMs;
+  /** With `failsFast`, it is not retried while no node answers. */
+  async removeKey(key: string, sourceVersion?: typeof READ_THROUGH_ONLY, failsFast = false): Promise<void> {
+    const attempts = new RemovalAttempts({ group: this.group, key: bytesOf(key), sourceVersion });
+    try {
+      await this.#write((connection, timeoutMs) => attempts.send(connection, { timeoutMs }), key, failsFast);
+    } catch (error) {
+      // Otherwise an attempt that is still on its way could overtake the application's next write.
+      const leftMs = attempts.unansweredUntil - performance.now();
+      if (leftMs > 0) {
+        await sleep(leftMs);
+      }
+      throw error;
+    }
+  }
+
+  /** Only read-through groups accept this, where a late removal does no harm. So it needs no attempts. */
+  async removeMatching(collection: "tags" | "prefixes", names: readonly string[]): Promise<void> {
+    await this.#write(this.#matching(collection, names));
+  }
+
+  /** Sends a removal that has failed once more. It keeps no process alive, and changes no key-value group. */
+  async repeat(collection: Collection, name: string): Promise<void> {
+    const { group } = this;
+    const deadline = performance.now() + this.timeouts.writeTimeoutMs;
+    if (collection !== "keys") {
+      await this.#cluster.send(this.#matching(collection, [name], true), { group, deadline });
+      return;
+    }
+    const attempts = new RemovalAttempts({ group, key: bytesOf(name), sourceVersion: READ_THROUGH_ONLY }, true);
+    const request: Request<void> = (connection, timeoutMs) =>
+      attempts.send(connection, { timeoutMs, isBackground: true });
+    await this.#cluster.send(request, { group, key: name, deadline });
+  }
+
+  #matching(collection: "tags" | "prefixes", names: readonly string[], isBackground = false): Request<object> {
+    const request = {
+      group: this.group,
+      ...(collection === "tags" ? { tags: names } : { prefixes: names.map(bytesOf) }),
+    };
+    return (connection, timeoutMs) => connection.unary(REMOVE_MATCHING, request, { timeoutMs, isBackground });
+  }
+
+  /** Retries until the write succeeds, is rejected, or the write timeout has passed. */
+  async #write(request: Request<unknown>, key?: string, failsFast = false): Promise<void> {
+    const deadline = performance.now() + this.timeouts.writeTimeoutMs;
     for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs *= 2) {
       try {
-        const request = { purpose: "removal", method: "DELETE", path, headers, timeoutMs: writeTimeoutMs } as const;
-        const { response } = await this.#cluster.send(request, { deadline });
-        if (response.status === 204) {
-          return;
-        }
-        throw errorOf(response);
+        await this.#cluster.send(request, { group: this.group, key, deadline });
+        return;
       } catch (error) {
-        if (!isUnavailable(error) || (failsFast && this.#cluster.isDown) || performance.now() + pauseMs >= deadline) {
+        const isFinal = !isUnavailable(error) || reasonOf(error) === OUTCOME_UNKNOWN;
+        if (isFinal || (failsFast && this.#cluster.isDown) || performance.now() + pauseMs >= deadline) {
           throw error;
         }
       }
       await sleep(pauseMs);
     }
   }
-
-  async #get(path: string, end: number): Promise<Answer> {
-    const { loadTimeoutMs, nodeTimeoutMs, renewMs, writeTimeoutMs } = this.timeouts;
-    for (;;) {
-      const timeoutMs = Math.max(1, Math.ceil(Math.min(end - performance.now(), MAX_GET_MS)));
-      const headers = {
-        "groupcache-load-ms": String(loadTimeoutMs),
-        "groupcache-renew-ms": String(renewMs),
-        "groupcache-timeout-ms": String(timeoutMs),
-      };
-      // The node's timeout comes first, so that no token is issued to a request that the client has given up.
-      const request = { purpose: "get", method: "GET", path, headers, timeoutMs: timeoutMs + nodeTimeoutMs } as const;
-      const reply = await this.#cluster.send(request);
-      const { response } = reply;
-      if (response.status === 202 && "groupcache-load-token" in response.headers) {
-        return { kind: "token", token: new LoadToken(this.#cluster, this.#slots, path, reply, writeTimeoutMs) };
-      }
-      const isStillLoading = response.status === 504 && problemOf(response).type === "deadline";
-      if (!isStillLoading || performance.now() >= end) {
-        return answerOf(response);
-      }
-    }
-  }
 }
 
-function answerOf(response: Response): Answer {
-  const entry = entryOf(response);
-  if (entry !== undefined) {
-    const ttl = /; ttl=(-?\d+)/.exec(String(response.headers["cache-status"]))?.[1];
-    const ageSeconds = Number(response.headers.age);
-    const isPrivate = String(response.headers["cache-control"]).includes("private");
-    return { kind: "entry", entry, ageSeconds, ttlSeconds: Number(ttl ?? Infinity), isPrivate };
+function bytesOf(key: string): Buffer {
+  const bytes = Buffer.from(key);
+  if (bytes.length > MAX_KEY_BYTES) {
+    throw new CacheError("invalid", `a key or prefix has ${bytes.length} bytes, which is more than any group allows`);
   }
-  if (["no-such-key", "loader-failed", "not-cached"].includes(problemOf(response).type)) {
+  return bytes;
+}
+
+function answerOf(reply: Reply): Answer {
+  if (reply instanceof LoadAttempt) {
+    return { kind: "load", attempt: reply };
+  }
+  const entry = entryOf(reply);
+  if (reply === null || entry === undefined) {
     return { kind: "no value" };
   }
-  throw errorOf(response);
+  const ageSeconds = Math.floor(reply.ageMs.toNumber() / 1000);
+  const expires = Object.hasOwn(reply, "ttlRemainingMs");
+  const ttlSeconds = expires ? Math.floor(reply.ttlRemainingMs.toNumber() / 1000) : Infinity;
+  return { kind: "entry", entry, ageSeconds, ttlSeconds, isPrivate: reply.isPrivate };
 }

@@ -1,90 +1,162 @@
-// The requests and responses of the HTTP API, and what an error response means.
+// The protobuf messages, with the fields that this client uses. proto/proto/groupcache/v1 describes them.
 
-import type { IncomingHttpHeaders } from "node:http";
+import protobuf from "protobufjs/light.js";
 
-import { CacheError } from "./errors.js";
+import { DESCRIPTORS } from "./descriptors.js";
 import type { Entry } from "./format.js";
 
-/**
- * Each purpose has its own connections. Otherwise Gets that wait for a load could take the connection that its result
- * needs, and so could renewals, or removals that wait for an unreachable node.
- */
-export type Purpose = "get" | "result" | "renewal" | "removal" | "repeat" | "probe";
+/** A 64-bit integer that was received. One that is sent can also be a number. */
+export interface Long {
+  toNumber(): number;
+}
 
-export type Collection = "keys" | "tags" | "prefixes";
+export interface FailureMessage {
+  code: number;
+  message: string;
+  reason: string;
+}
 
-export interface Request {
-  purpose: Purpose;
-  method: "GET" | "POST" | "DELETE";
+export interface GetResponse {
+  value: Uint8Array;
+  notFound: object | null;
+  notCached: object | null;
+  /** An own property only if the value expires. */
+  ttlRemainingMs: Long;
+  ageMs: Long;
+  contentType: string;
+  isPrivate: boolean;
+}
+
+export function entryOf(response: GetResponse | null | undefined): Entry | undefined {
+  const hasValue = response && !response.notFound && !response.notCached;
+  return hasValue ? { contentType: response.contentType, body: response.value } : undefined;
+}
+
+export interface NodeTime {
+  process: Long;
+  milliseconds: Long;
+}
+
+export interface Owners {
+  node: string;
+  owners: string[];
+  time: NodeTime | null;
+}
+
+export interface SessionCalls {
+  group: string;
+  calls: { id: number; deadlineMs?: number; key?: Uint8Array; keys?: object }[];
+  hasGetter: boolean;
+  finishesGetter: boolean;
+  depth: number;
+}
+
+export interface GetterResult {
+  attemptId: number;
+  value?: Uint8Array;
+  part?: Uint8Array;
+  announcedBytes?: number;
+  failure?: { code: number; message: string };
+  declined?: object;
+  ttlMs?: number;
+  contentType?: string;
+  tags?: readonly string[];
+}
+
+export interface SessionRequest {
+  groups: SessionCalls[];
+  canceled: number[];
+  results: GetterResult[];
+}
+
+export interface GetterRequest {
+  callId: Long;
+  /** A call has one key, so this has one attempt. */
+  attempts: [{ id: Long; maxViewAgeMs: Long | null }];
+  timeoutMs: Long;
+  announceAboveBytes: number;
+}
+
+export interface Answer {
+  id: Long;
+  get: GetResponse | null;
+  failure: FailureMessage | null;
+}
+
+export interface SessionResponse {
+  owners: Owners | null;
+  /** `part` is an own property only if it is set. */
+  answers: (Answer & { part: Uint8Array })[];
+  closing: boolean;
+  loads: GetterRequest[];
+  canceledAttempts: Long[];
+  readyAttempts: Long[];
+}
+
+export interface Attempt {
+  expiries: { process: Long; milliseconds: number }[];
+  mayHaveApplied: boolean;
+}
+
+export interface RemoveRequest {
+  group: string;
+  key: Uint8Array;
+  sourceVersion: number | undefined;
+  attempt: Attempt;
+}
+
+export const AttemptOutcome = { APPLIED: 1, EXPIRED: 2, UNKNOWN: 3 };
+
+export interface RemoveResponse {
+  attempt: { outcome: number; time: NodeTime | null } | null;
+}
+
+export interface RemoveMatchingRequest {
+  group: string;
+  tags?: readonly string[];
+  prefixes?: Uint8Array[];
+}
+
+export interface StreamRequest {
+  id: number;
+  deadlineMs: number;
+  get?: { group: string; key: Uint8Array; onlyIfCached: true };
+  remove?: RemoveRequest;
+}
+
+export interface StreamResponse extends Answer {
+  remove: RemoveResponse | null;
+}
+
+export interface MessageType<T> {
+  encode(message: T): { finish(): Uint8Array };
+  decode(bytes: Uint8Array): T;
+}
+
+export interface Method<Request, Response> {
   path: string;
-  headers?: Record<string, string>;
-  body?: Uint8Array;
-  /** For each attempt. */
-  timeoutMs: number;
+  request: MessageType<Request>;
+  response: MessageType<Response>;
 }
 
-export interface Response {
-  status: number;
-  headers: IncomingHttpHeaders;
-  body: Buffer;
+const root = protobuf.Root.fromJSON(DESCRIPTORS);
+
+function typeOf<T>(name: string): MessageType<T> {
+  return root.lookupType(name) as unknown as MessageType<T>;
 }
 
-interface Problem {
-  /** The end of the problem's type, or "" if the response is not from a node. */
-  type: string;
-  detail: string;
+function methodOf<Request, Response>(service: string, name: string): Method<Request, Response> {
+  return {
+    path: `/groupcache.v1.${service}/${name}`,
+    request: typeOf(`groupcache.v1.${name}Request`),
+    response: typeOf(`groupcache.v1.${name}Response`),
+  };
 }
 
-const PROBLEM_TYPES = "https://groupcache.dev/problems/";
+export const SESSION = methodOf<SessionRequest, SessionResponse>("SessionService", "Session");
+export const STREAM = methodOf<StreamRequest, StreamResponse>("CacheService", "Stream");
+export const REMOVE = methodOf<RemoveRequest, RemoveResponse>("CacheService", "Remove");
+export const REMOVE_MATCHING = methodOf<RemoveMatchingRequest, object>("CacheService", "RemoveMatching");
 
-/**
- * With a source version, a key-value group refuses the removal of a key, which could free another caller's lock. It
- * always refuses tags and prefixes. Version 0 also keeps the version that a later removal has stated.
- */
-export const READ_THROUGH_ONLY = { "groupcache-source-version": "0" };
-
-export function pathOf(group: string, collection: Collection, name?: string): string {
-  const path = `/v1/groups/${encodeURIComponent(group)}/${collection}`;
-  return name === undefined ? path : `${path}/${encodeURIComponent(name)}`;
-}
-
-export function entryOf({ status, headers, body }: Response): Entry | undefined {
-  return status === 200 || status === 203 ? { contentType: headers["content-type"] ?? "", body } : undefined;
-}
-
-export function problemOf(response: Response): Problem {
-  try {
-    const { type, detail } = JSON.parse(response.body.toString()) as Problem;
-    if (type.startsWith(PROBLEM_TYPES)) {
-      return { type: type.slice(PROBLEM_TYPES.length), detail };
-    }
-  } catch {
-    // A proxy has answered, or the response has no body.
-  }
-  return { type: "", detail: response.status === 431 ? "the key or the tags are too long" : "without an explanation" };
-}
-
-/** The data port explains each 404 with a problem. The node's other ports and other servers do not. */
-export function isWrongPort(response: Response): boolean {
-  return response.status === 404 && problemOf(response).type === "";
-}
-
-export function errorOf(response: Response): CacheError {
-  if (isWrongPort(response)) {
-    const message =
-      "it answered 404, so it is not the cache's data port (8080 by default), or a proxy has no route to it";
-    return new CacheError("unavailable", message);
-  }
-  const { status } = response;
-  const { type, detail } = problemOf(response);
-  // The application has not chosen READ_THROUGH_ONLY, so it could not follow the node's advice.
-  const advice = String(detail).replace("omit the source version", "use a group with loader: Caller");
-  const message = `the cache answered ${status}: ${advice}`;
-  if (status >= 500 || status === 408 || status === 429) {
-    return new CacheError("unavailable", message);
-  }
-  if (status === 401 || status === 403) {
-    return new CacheError("not-allowed", message);
-  }
-  return new CacheError(type === "unknown-group" ? type : "invalid", message);
-}
+export const STATUS = typeOf<{ details: { typeUrl: string; value: Uint8Array }[] }>("google.rpc.Status");
+export const ERROR_INFO = typeOf<{ reason: string }>("google.rpc.ErrorInfo");

@@ -24,7 +24,7 @@ export interface ClientOptions {
   writeTimeoutMs?: number;
   /** A node that answers nothing for this long, not even a probe, is given up. Default: 2,000. */
   nodeTimeoutMs?: number;
-  /** If this process dies or blocks its event loop, its loads pass to others within this time. Default: 2,000. */
+  /** @deprecated It has no effect: the loads of a process that dies pass to others at once. */
   renewMs?: number;
   /** Receives each warning once. Default: `process.emitWarning`. */
   onWarning?: (message: string) => void;
@@ -96,7 +96,6 @@ export interface Timeouts {
   loadTimeoutMs: number;
   writeTimeoutMs: number;
   nodeTimeoutMs: number;
-  renewMs: number;
 }
 
 /** A day. Timers overflow at 25 days, and then fire at once. */
@@ -107,9 +106,8 @@ export function timeoutsOf(options: ClientOptions): Timeouts {
     loadTimeoutMs: options.loadTimeoutMs ?? 60_000,
     writeTimeoutMs: options.writeTimeoutMs ?? 10_000,
     nodeTimeoutMs: options.nodeTimeoutMs ?? 2_000,
-    renewMs: options.renewMs ?? 2_000,
   };
-  for (const [name, value] of Object.entries(timeouts)) {
+  for (const [name, value] of Object.entries({ ...timeouts, renewMs: options.renewMs ?? 1 })) {
     checkInteger(name, value, 1, MAX_TIMEOUT_MS);
   }
   return timeouts;

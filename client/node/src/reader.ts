@@ -6,14 +6,18 @@ import { Batches } from "./batches.js";
 import { CacheError, messageOf } from "./errors.js";
 import type { Entry, Format } from "./format.js";
 import type { Answer, GroupApi } from "./group-api.js";
-import type { LoadToken } from "./load-token.js";
+import type { LoadAttempt } from "./load-attempt.js";
+import { currentDepth, runNested } from "./nesting.js";
 import type { Report } from "./report.js";
 import type { Results } from "./results.js";
 import type { SameTicks } from "./same-tick.js";
 import { SourceView } from "./source-view.js";
+import { waitAtMost } from "./wait-at-most.js";
 
 /** Two builds that cannot decode each other's entries replace them only this often. */
 const MIN_AGE_TO_REPLACE_SECONDS = 10;
+/** After repeated failures, a node lets another caller try. A caller that has its value does not wait for that. */
+const MAX_RELEASE_WAIT_MS = 250;
 
 export interface Read<T> {
   /** What warnings call it. */
@@ -33,6 +37,7 @@ export interface Hit<T> {
 interface Call extends Read<unknown> {
   /** The function runs with the AsyncLocalStorage of its own caller, not with that of the batch. */
   context: AsyncResource;
+  depth: number;
   resolve(value: unknown): void;
   reject(error: unknown): void;
 }
@@ -59,7 +64,8 @@ export class Reader {
     // On the path of a hit, objects are written out: V8 takes microseconds to add properties to a spread.
     const { subject, key, format, load, signal } = read as Read<unknown>;
     return new Promise((resolve, reject) => {
-      const call = { subject, key, format, load, signal, context: new AsyncResource("groupcache"), resolve, reject };
+      const context = new AsyncResource("groupcache");
+      const call = { subject, key, format, load, signal, context, depth: currentDepth(), resolve, reject };
       this.#batches.add(`${format.contentType}\n${key}`, call);
     });
   }
@@ -99,21 +105,21 @@ export class Reader {
     if (first === undefined) {
       return;
     }
-    // An abort does not cancel the Get: a token that is already on its way would hold up the other processes.
-    const get = this.#api.get(first.key, this.#api.timeouts.loadTimeoutMs);
+    // An abort does not cancel the Get, which the others of the batch share.
+    const get = this.#api.get(first.key, this.#api.timeouts.loadTimeoutMs, first.depth);
     const answer = await this.#sameTicks.gets.join(this.#orMiss(get));
     if (answer.kind === "entry" && answer.isPrivate) {
       // Another batch would again answer only one of them.
       calls.splice(1).forEach((call) => void this.#serveOrReject([call]));
     }
     const missed = calls.filter((call) => isWaiting(call) && !this.#answerFromCache(call, answer));
-    const token = answer.kind === "token" ? answer.token : undefined;
+    const attempt = answer.kind === "load" ? answer.attempt : undefined;
     const [loader, ...others] = missed;
     if (loader === undefined) {
-      await token?.decline();
+      attempt?.end();
       return;
     }
-    const entry = await loader.context.runInAsyncScope(() => this.#load(loader, token));
+    const entry = await loader.context.runInAsyncScope(() => this.#load(loader, attempt));
     for (const call of others.filter(isWaiting)) {
       // An exception may be about its own caller, such as an abort, and an uncacheable value cannot be copied.
       if (entry === undefined || this.#answer(call, entry) !== undefined) {
@@ -171,7 +177,7 @@ export class Reader {
   async #remove(key: string): Promise<void> {
     this.#replacing.add(key);
     try {
-      await this.#api.remove("keys", key);
+      await this.#api.removeKey(key);
     } catch {
       // The next read tries again.
     }
@@ -179,36 +185,37 @@ export class Reader {
   }
 
   /** Runs the call's function and settles the call. Returns the entry if others can share it. */
-  async #load(call: Call, token: LoadToken | undefined): Promise<Entry | undefined> {
-    this.#report.stats[token === undefined ? "directLoads" : "loads"]++;
+  async #load(call: Call, attempt: LoadAttempt | undefined): Promise<Entry | undefined> {
+    this.#report.stats[attempt === undefined ? "directLoads" : "loads"]++;
     const view = new SourceView();
     let value;
     try {
-      value = await call.load();
+      value = await runNested(call.depth, call.load);
     } catch (error) {
-      return this.#fail(call, token, error);
+      return this.#fail(call, attempt, error);
     }
     const encoded = call.format.encode(value);
     if (encoded.outcome === "uncacheable") {
       this.#report.uncacheable(call.subject, encoded.reason);
-      await this.#returned(token?.fail(`the result cannot be cached: ${encoded.reason}`));
+      const released = attempt?.fail(`the result cannot be cached: ${encoded.reason}`);
+      await this.#returned(released && waitAtMost(MAX_RELEASE_WAIT_MS, released));
       call.resolve(value);
       return undefined;
     }
-    await this.#returned(token && this.#results.deliver(call.subject, call.key, token, encoded.entry, view));
+    await this.#returned(attempt && this.#results.deliver(call.subject, call.key, attempt, encoded.entry, view));
     call.resolve(value);
     return encoded.entry;
   }
 
   /** Settles a call whose function has thrown. Returns the old entry if the group serves that instead. */
-  async #fail(call: Call, token: LoadToken | undefined, error: unknown): Promise<Entry | undefined> {
+  async #fail(call: Call, attempt: LoadAttempt | undefined, error: unknown): Promise<Entry | undefined> {
     if (!isWaiting(call)) {
       // The function has probably failed because its own caller has left, so the next one may well succeed.
-      await token?.decline();
+      attempt?.end();
       call.reject(error);
       return undefined;
     }
-    const old = await this.#returned(token?.failAndGet(messageOf(error)));
+    const old = await this.#returned(attempt?.fail(messageOf(error)));
     if (old === undefined || this.#answer(call, old) !== undefined) {
       call.reject(error);
       return undefined;
@@ -217,7 +224,7 @@ export class Reader {
     return old;
   }
 
-  /** Waits for the request that returns a token, if there is one. */
+  /** Waits for the end of an attempt, if there is one. */
   #returned<T>(request: Promise<T> | undefined): Promise<T> | undefined {
     return request && this.#sameTicks.results.join(request);
   }

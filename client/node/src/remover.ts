@@ -3,10 +3,10 @@
 import { untilAborted } from "./abort.js";
 import { isUnavailable } from "./errors.js";
 import type { FailedRemovals } from "./failed-removals.js";
-import type { GroupApi } from "./group-api.js";
-import { type Collection, pathOf, READ_THROUGH_ONLY } from "./messages.js";
+import type { Collection, GroupApi } from "./group-api.js";
+import { READ_THROUGH_ONLY } from "./removal-attempts.js";
 import type { Report } from "./report.js";
-import { fitsHeader, tagHeaders, TAGS_PER_HEADER } from "./tags.js";
+import { isTooLong, MAX_TAGS } from "./tags.js";
 
 type Signal = AbortSignal | undefined;
 
@@ -31,18 +31,18 @@ export class Remover {
   }
 
   key(key: string, signal: Signal): Promise<void> {
-    return this.#remove({ collection: "keys", names: [key], signal }, () => this.#api.remove("keys", key));
+    return this.#remove({ collection: "keys", names: [key], signal }, () => this.#api.removeKey(key));
   }
 
   /** The first step of a `set`. */
   keyOfSet(key: string, signal: Signal, { failsFast = false } = {}): Promise<void> {
     const call = { collection: "keys", names: [key], signal, isOfSet: true } as const;
-    return this.#remove(call, () => this.#api.remove("keys", key, READ_THROUGH_ONLY, failsFast));
+    return this.#remove(call, () => this.#api.removeKey(key, READ_THROUGH_ONLY, failsFast));
   }
 
   prefix(prefix: string, signal: Signal): Promise<void> {
     return this.#remove({ collection: "prefixes", names: [prefix], signal }, () =>
-      this.#api.remove("prefixes", prefix),
+      this.#api.removeMatching("prefixes", [prefix]),
     );
   }
 
@@ -58,8 +58,7 @@ export class Remover {
     let isKept = false;
     const keep = () => {
       for (const name of isKept ? [] : names) {
-        const path = pathOf(this.#api.group, collection, name);
-        this.#failed?.add({ collection, path, report: this.#report, isOfSet });
+        this.#failed?.add({ api: this.#api, collection, name, report: this.#report, isOfSet });
       }
       isKept = true;
     };
@@ -74,13 +73,13 @@ export class Remover {
   }
 
   async #sendTags(tags: readonly string[]): Promise<void> {
-    const forHeaders = tags.filter(fitsHeader);
-    const forPaths = tags.filter((tag) => !fitsHeader(tag));
-    while (forHeaders.length > 0) {
-      await this.#api.remove("tags", undefined, tagHeaders(forHeaders.splice(0, TAGS_PER_HEADER)));
+    const valid = tags.filter((tag) => !isTooLong(tag));
+    while (valid.length > 0) {
+      await this.#api.removeMatching("tags", valid.splice(0, MAX_TAGS));
     }
-    for (const tag of forPaths) {
-      await this.#api.remove("tags", tag);
+    // The node refuses a whole request for one such tag, which must not save the values of the others.
+    for (const tag of tags.filter(isTooLong)) {
+      await this.#api.removeMatching("tags", [tag]);
     }
   }
 }

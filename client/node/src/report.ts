@@ -7,15 +7,15 @@ import { type WarningHandler, Warnings } from "./warnings.js";
 export interface Stats {
   /** Calls that got a cached value, or the result of another call's load. */
   hits: number;
-  /** Runs of a function with a load token. */
+  /** Runs of a function that a node has asked for. */
   loads: number;
-  /** Runs of a function without one, whose results are not cached. */
+  /** Other runs of a function, whose results are not cached. */
   directLoads: number;
   /** Values that could not be kept exactly, or whose size or tags the cache does not accept. */
   uncacheable: number;
   /** Entries that were treated as misses. */
   undecodable: number;
-  /** Results that did not reach the cache, or came after their token had expired. */
+  /** Results that did not reach the cache, or came after their load had ended. */
   lostResults: number;
   /** Requests for a key that no node could serve. */
   unavailable: number;

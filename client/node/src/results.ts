@@ -1,9 +1,9 @@
-// Returns the results of load tokens, takes a new token for one that is late, and reports those that are not cached.
+// Sends the results of loads, offers one that is late again, and reports those that are not cached.
 
 import { messageOf } from "./errors.js";
 import type { NewEntry } from "./format.js";
 import type { GroupApi } from "./group-api.js";
-import type { Delivery, LoadToken } from "./load-token.js";
+import type { Delivery, LoadAttempt } from "./load-attempt.js";
 import type { Report } from "./report.js";
 import type { SourceView } from "./source-view.js";
 import { TtlCheck } from "./ttl-check.js";
@@ -18,8 +18,8 @@ const MAX_LATE_GETS = 12;
 const MAX_LATE_WAIT_MS = 250;
 
 const EXPIRED =
-  "its token had expired, because the load took longer than the group's loadTimeoutMilliseconds or the client's " +
-  "loadTimeoutMs, the event loop was blocked for about renewMs, or a node has stopped. Such a result is cached only " +
+  "its load had ended, because it took longer than the group's loadTimeoutMilliseconds or the client's " +
+  "loadTimeoutMs, or a node has stopped. Such a result is cached only " +
   "within a minute, and if nothing may have invalidated its key meanwhile. " +
   "A function that reads its own key also waits that long";
 
@@ -37,9 +37,9 @@ export class Results {
   }
 
   /** `view` began before the value was read. Without one, a late result is lost. */
-  async deliver(subject: string, key: string, token: LoadToken, entry: NewEntry, view?: SourceView): Promise<void> {
-    const delivery = await token.complete(entry);
-    if (delivery.outcome !== "expired" || view === undefined) {
+  async deliver(subject: string, key: string, attempt: LoadAttempt, entry: NewEntry, view?: SourceView): Promise<void> {
+    const delivery = await attempt.complete(entry);
+    if (delivery.outcome === "accepted" || delivery.outcome === "sent" || view === undefined) {
       return this.#conclude(subject, key, entry, delivery);
     }
     const concluded = this.#deliverLate(key, entry, view).then((late) => this.#conclude(subject, key, entry, late));
@@ -55,15 +55,16 @@ export class Results {
         return { outcome: "lost", reason: messageOf(error) };
       }
       if (answer.kind === "entry") {
-        break;
+        // The result may have arrived although its answer has not.
+        return { outcome: Buffer.compare(answer.entry.body, entry.body) === 0 ? "accepted" : "expired" };
       }
-      if (answer.kind === "token") {
-        if (!answer.token.covers(view)) {
-          await answer.token.decline();
+      if (answer.kind === "load") {
+        if (!answer.attempt.covers(view)) {
+          answer.attempt.end();
           break;
         }
-        const delivery = await answer.token.complete(entry);
-        // The token can be that of another caller's load, which had little time left.
+        const delivery = await answer.attempt.complete(entry);
+        // The attempt can be for another caller's load, which had little time left.
         if (delivery.outcome !== "expired") {
           return delivery;
         }
@@ -73,11 +74,14 @@ export class Results {
   }
 
   async #conclude(subject: string, key: string, entry: NewEntry, delivery: Delivery): Promise<void> {
+    if (delivery.outcome === "sent") {
+      return;
+    }
     if (delivery.outcome !== "accepted") {
       this.#report.lostResult(subject, delivery.outcome === "expired" ? EXPIRED : delivery.reason);
       return;
     }
-    if (entry.body.length > this.#fittingBytes && entry.headers["groupcache-ttl-ms"] !== "0") {
+    if (entry.body.length > this.#fittingBytes && entry.ttlMs !== 0) {
       await this.#checkSize(subject, key, entry.body.length);
     }
     await this.#ttls.check(subject, key, entry);

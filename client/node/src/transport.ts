@@ -1,18 +1,16 @@
-// Sends one HTTP request to one IP address, on pooled connections.
+// Connects to a node, with the client's TLS settings and token.
 
-import * as http from "node:http";
-import * as https from "node:https";
-import { clearTimeout, setTimeout } from "node:timers";
-import { createSecureContext } from "node:tls";
+import * as http2 from "node:http2";
+import * as net from "node:net";
+import * as tls from "node:tls";
 
 import { BearerToken } from "./bearer-token.js";
-import type { Purpose, Request, Response } from "./messages.js";
-import type { ClientOptions } from "./options.js";
+import type { ClientOptions, Timeouts } from "./options.js";
 
-/** Per node and purpose. Further requests wait for a connection, except for Gets: see get-slots.ts. */
-const MAX_CONNECTIONS = 64;
-/** Below the 10 s after which a node that drains closes an idle connection. */
-const IDLE_MS = 5000;
+/** With the default of 64 KiB, a large value would take many round trips. */
+const WINDOW_BYTES = 4 << 20;
+/** In megabytes. With the default of 10, Node.js refuses new streams while large values wait to be sent. */
+const MAX_SESSION_MEMORY = 1 << 20;
 
 /** One of the client's addresses, with one of the IP addresses of its host. */
 export interface Target {
@@ -20,86 +18,47 @@ export interface Target {
   ip: string;
 }
 
-/** A request that is under way. */
-export interface Exchange {
-  response: Promise<Response>;
-  fail(error: Error): void;
-}
-
 export class Transport {
-  readonly #token: BearerToken;
-  readonly #tls: https.AgentOptions = {};
-  readonly #agents = new Map<string, http.Agent>();
+  readonly token: BearerToken;
+  readonly timeouts: Timeouts;
+  readonly #secureContext: tls.SecureContext | undefined;
+  readonly #serverName: string | undefined;
 
-  constructor(options: ClientOptions) {
-    this.#token = new BearerToken(options);
+  constructor(options: ClientOptions, timeouts: Timeouts) {
+    this.token = new BearerToken(options);
+    this.timeouts = timeouts;
+    this.#serverName = options.tls?.serverName;
     if (options.tls?.ca !== undefined) {
       const ca = Buffer.from(options.tls.ca);
       if (!ca.includes("-----BEGIN ")) {
         throw new TypeError("tls.ca must be the text of certificates in PEM, not the name of a file");
       }
-      this.#tls.secureContext = createSecureContext({ ca });
-    }
-    if (options.tls?.serverName !== undefined) {
-      this.#tls.servername = options.tls.serverName;
+      this.#secureContext = tls.createSecureContext({ ca });
     }
   }
 
-  send({ url, ip }: Target, request: Request): Exchange {
-    const isSecure = url.protocol === "https:";
-    const outgoing = (isSecure ? https : http).request({
-      agent: this.#agent(isSecure, request.purpose),
+  connect(target: Target): http2.ClientHttp2Session {
+    const connection = http2.connect(target.url.origin, {
+      createConnection: () => this.#socketTo(target).unref(),
+      settings: { enablePush: false, initialWindowSize: WINDOW_BYTES },
+      maxSessionMemory: MAX_SESSION_MEMORY,
+    });
+    return connection.on("connect", () => connection.destroyed || connection.setLocalWindowSize(WINDOW_BYTES));
+  }
+
+  #socketTo({ url, ip }: Target): net.Socket {
+    if (url.protocol !== "https:") {
+      return net.connect({ host: ip, port: Number(url.port || 80) });
+    }
+    const name = this.#serverName ?? url.hostname.replace(/^\[|\]$/g, "");
+    return tls.connect({
       host: ip,
-      port: url.port,
-      method: request.method,
-      path: request.path,
-      // Node.js also takes the name for TLS from the host header.
-      headers: Object.assign({ host: url.host }, request.headers, this.#token.headers()),
+      port: Number(url.port || 443),
+      ALPNProtocols: ["h2"],
+      secureContext: this.#secureContext,
+      // SNI allows no IP address.
+      servername: net.isIP(name) ? undefined : name,
+      checkServerIdentity: (_, certificate) => tls.checkServerIdentity(name, certificate),
     });
-    if (request.purpose === "probe" || request.purpose === "repeat") {
-      outgoing.on("socket", (socket) => socket.unref());
-    }
-    let fail: Exchange["fail"] = () => {};
-    const timer = setTimeout(() => fail(new Error("timed out")), request.timeoutMs).unref();
-    const response = new Promise<Response>((resolve, reject) => {
-      // A request that waits for a connection reports its destruction only when it gets one.
-      fail = (error) => {
-        clearTimeout(timer);
-        reject(explain(error));
-        outgoing.destroy();
-      };
-      outgoing.on("error", fail);
-      outgoing.on("response", (incoming) => {
-        const chunks: Buffer[] = [];
-        incoming.on("data", (chunk: Buffer) => chunks.push(chunk));
-        incoming.on("error", fail);
-        incoming.on("end", () => {
-          clearTimeout(timer);
-          resolve({ status: incoming.statusCode ?? 0, headers: incoming.headers, body: Buffer.concat(chunks) });
-        });
-      });
-    });
-    outgoing.end(request.body);
-    return { response, fail };
   }
-
-  #agent(isSecure: boolean, purpose: Purpose): http.Agent {
-    const id = `${isSecure} ${purpose}`;
-    let agent = this.#agents.get(id);
-    if (agent === undefined) {
-      const maxSockets = purpose === "get" ? Infinity : MAX_CONNECTIONS;
-      const options = { keepAlive: true, timeout: IDLE_MS, maxSockets, maxFreeSockets: MAX_CONNECTIONS };
-      agent = isSecure ? new https.Agent({ ...options, ...this.#tls }) : new http.Agent(options);
-      this.#agents.set(id, agent);
-    }
-    return agent;
-  }
-}
-
-/** The HTTP parser reports only that it has expected something else. */
-function explain(error: NodeJS.ErrnoException): Error {
-  if (error.code === "HPE_INVALID_CONSTANT") {
-    return new Error("it does not answer in HTTP, so it is not the cache's data port, or it requires TLS");
-  }
-  return error;
 }

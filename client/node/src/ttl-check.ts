@@ -27,7 +27,7 @@ export class TtlCheck {
 
   /** Call it once a node has accepted the entry. */
   async check(subject: string, key: string, entry: NewEntry): Promise<void> {
-    const ttlMs = Number(entry.headers["groupcache-ttl-ms"] ?? 0);
+    const ttlMs = entry.ttlMs ?? 0;
     if (!this.#isDue(ttlMs)) {
       return;
     }

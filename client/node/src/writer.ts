@@ -1,5 +1,5 @@
-// Stores a value that the application already has. It takes a load token for that, because a PUT without a reply could
-// still undo a later write.
+// Stores a value that the application already has, as the result of a load. Unlike a Set, that cannot undo a later
+// write of any process, even if its caller has left.
 
 import { abortable } from "./abort.js";
 import { isUnavailable } from "./errors.js";
@@ -99,7 +99,7 @@ export class Writer {
     return encoded?.entry;
   }
 
-  /** Returns the answer to the request for a token, if there is one. */
+  /** Returns the answer to the offer to load, if there is one. */
   async #store<T>(subject: string, { key, signal }: Write<T>, entry: NewEntry): Promise<Answer | undefined> {
     let answer;
     try {
@@ -108,14 +108,14 @@ export class Writer {
       this.#reportOutage(subject, error);
       return undefined;
     }
-    if (answer.kind !== "token") {
+    if (answer.kind !== "load") {
       return answer;
     }
-    // After an abort, the application may have written the key again before this token was issued.
+    // After an abort, the application may have written the key again before this load began.
     if (signal?.aborted) {
-      await answer.token.decline();
+      answer.attempt.end();
     } else {
-      await this.#results.deliver(subject, key, answer.token, entry);
+      await this.#results.deliver(subject, key, answer.attempt, entry);
     }
     return answer;
   }

@@ -15,8 +15,8 @@ export class Application {
   readonly #calls: ((result: unknown) => void)[] = [];
 
   /** It is killed when the test ends. */
-  constructor(test: Pick<TestContext, "after">, addresses: string[], options: ClientOptions = {}) {
-    const settings = [addresses.join(), JSON.stringify({ ...PATIENT, ...options })];
+  constructor(test: Pick<TestContext, "after">, addresses: string[], options: ClientOptions = {}, group = "files") {
+    const settings = [addresses.join(), JSON.stringify({ ...PATIENT, ...options }), group];
     this.#process = fork(new URL("application.js", import.meta.url), settings);
     this.#process.on("message", (message: Message) => this.#receive(message));
     test.after(() => this.kill());

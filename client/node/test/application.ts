@@ -15,9 +15,9 @@ export type Command =
 
 export type Message = { type: "done"; id: number; result?: string | Stats } | { type: "load"; id: number; key: string };
 
-const [address = "", options = ""] = process.argv.slice(2);
+const [address = "", options = "", groupName = ""] = process.argv.slice(2);
 const client = new Client(address, { ...(JSON.parse(options) as ClientOptions), onWarning() {} });
-const group = client.group("files");
+const group = client.group(groupName);
 const cache = client.cacheManager("files");
 const loads: ((value: string) => void)[] = [];
 const read = group.wrap("read", load, { tags: (_, key) => [`tag of ${key}`] });

@@ -13,7 +13,7 @@ import type { CacheManagerOptions, ClientOptions } from "groupcache-client";
 
 import { Application } from "./application-process.js";
 import { API_VERSIONS, realCacheManager } from "./cache-managers.js";
-import { Proxy } from "./proxy.js";
+import { hasSourceVersion, isRemoval, Proxy, withFields } from "./proxy.js";
 import { connect, scratchFolder } from "./ring.js";
 import { ring } from "./shared-ring.js";
 import { HeldLoad, mustNotRun, times, waitUntil } from "./waiting.js";
@@ -127,9 +127,7 @@ test("a TTL reaches the nodes, also from a string, and 0 leaves that of the grou
   const raw = await cache.wrap("raw", () => 1, { ttl: 90_000, raw: true });
   assert.deepEqual(await cache.wrap("raw", mustNotRun, { raw: true }), { value: 1, expires: raw.expires });
   await open(proxy.address, { ttl: 0 }).cache.set("endless", 1);
-  const results = proxy.requests.filter((request) => request.headers["groupcache-operation"] === "loaded");
-  const ttls = results.map((request) => request.headers["groupcache-ttl-ms"]);
-  assert.deepEqual(ttls, ["60000", undefined, "0", "90000", undefined]);
+  assert.deepEqual(proxy.ttls(), [60_000, undefined, 0, 90_000, undefined]);
   assert.throws(() => client.cacheManager("files", { ttl: "1h" as never }), TypeError);
 });
 
@@ -157,7 +155,7 @@ test("a TTL is read back when it is longer than the earlier ones, and once a min
   async function isReadBack(seconds: number): Promise<boolean> {
     proxy.requests.length = 0;
     await cached(seconds);
-    return proxy.requests.some((request) => request.headers["cache-control"] === "only-if-cached");
+    return proxy.requests.some((request) => request.kind === "getIfCached");
   }
   assert.deepEqual([await isReadBack(100), await isReadBack(99), await isReadBack(600)], [true, false, true]);
   now += 61_000;
@@ -211,14 +209,14 @@ test("a set that is not awaited comes before the later calls of its process", as
   const sets = times(50, (index) => cache.set("key", index));
   assert.deepEqual(await Promise.all([cache.get("key"), cache.wrap("key", mustNotRun)]), [49, 49]);
   await sets;
-  assert.equal(proxy.requests.filter((request) => request.method === "DELETE").length, 1);
+  assert.equal(proxy.requests.filter(isRemoval).length, 1);
 });
 
 test("a removal that is not awaited comes before the later reads of its process", async (t) => {
   const proxy = await Proxy.start(t, ring.address(0));
   const { cache } = open(proxy.address);
   proxy.handle = async (request) => {
-    await sleep(request.method === "DELETE" ? 50 : 0);
+    await sleep(isRemoval(request) ? 50 : 0);
     return proxy.forward(request);
   };
   for (const remove of [() => cache.del("key"), () => cache.mdel(["key"]), () => cache.clear()]) {
@@ -239,8 +237,7 @@ test("a removal that is not awaited does not take the value of a later set", asy
   const proxy = await Proxy.start(t, ring.address(0));
   const { cache } = open(proxy.address);
   proxy.handle = async (request) => {
-    const isOfSet = "groupcache-source-version" in request.headers;
-    await sleep(request.method === "DELETE" && !isOfSet ? 100 : 0);
+    await sleep(isRemoval(request) && !hasSourceVersion(request) ? 100 : 0);
     return proxy.forward(request);
   };
   for (const remove of [() => cache.del("key"), () => cache.clear()]) {
@@ -260,7 +257,7 @@ test("reads go on while a removal hangs", async (t) => {
   const { cache } = open(proxy.address, {}, { writeTimeoutMs: 3_600_000 });
   const held = new HeldLoad<void>();
   proxy.handle = async (request) => {
-    await (request.method === "DELETE" && held.load());
+    await (isRemoval(request) && held.load());
     return proxy.forward(request);
   };
   const removals = Promise.all([cache.del("key"), cache.clear()]);
@@ -282,16 +279,13 @@ test("a set leaves a new entry alone only if it has the same value and expiry", 
   const now = Date.now();
   t.mock.method(Date, "now", () => now);
   const proxy = await Proxy.start(t, ring.address(0));
-  let age = "0";
-  proxy.handle = async (request) => {
-    const response = await proxy.forward(request);
-    return { ...response, headers: { ...response.headers, age } };
-  };
+  let ageMs = 0;
+  proxy.handle = async (request) => withFields(await proxy.forward(request), { ageMs });
   const { cache } = open(proxy.address);
   async function isReplaced(value: string, ttl: number): Promise<boolean> {
     proxy.requests.length = 0;
     await cache.set("key", value, ttl);
-    return proxy.requests.some((request) => request.method === "DELETE");
+    return proxy.requests.some(isRemoval);
   }
   await cache.set("key", "a", 600_000);
   assert.equal(await isReplaced("a", 600_000), false);
@@ -301,7 +295,7 @@ test("a set leaves a new entry alone only if it has the same value and expiry", 
   assert.equal(await isReplaced("b", 0), false);
   assert.equal(await isReplaced("b", -1), true);
   await cache.set("key", "b", 0);
-  age = "1";
+  ageMs = 1000;
   assert.equal(await isReplaced("b", 0), true);
 });
 

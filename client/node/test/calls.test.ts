@@ -4,9 +4,8 @@ import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { test } from "node:test";
 
-import { GetSlots } from "../dist/esm/get-slots.js";
-import { never, problem, Proxy, type Request } from "./proxy.js";
-import { connect, PATIENT } from "./ring.js";
+import { failure, Proxy, type Request, withFields } from "./proxy.js";
+import { connect } from "./ring.js";
 import { ring } from "./shared-ring.js";
 import { HeldLoad, mustNotRun, times, waitUntil } from "./waiting.js";
 
@@ -30,8 +29,7 @@ test("a private value reaches one call, and the others ask at once", async (t) =
     }
     const token = tokens++;
     await waitUntil(() => token === 0 || tokens === 5);
-    const headers = { ...response.headers, "cache-control": "private, no-store" };
-    return { ...response, headers, body: Buffer.from(String(token)) };
+    return withFields(response, { isPrivate: true, value: Buffer.from(String(token)) });
   };
   assert.equal(new Set(await times(5, () => group.getOrLoad("private", mustNotRun))).size, 5);
 });
@@ -134,7 +132,7 @@ test("setIfAbsent stores after a miss, with its options, and removes nothing", a
   await group.setIfAbsent("absent", "first", { tags: ["of absent"], version: 2 });
   await group.setIfAbsent("absent", "second", { version: 2 });
   assert.equal(await group.getOrLoad("absent", mustNotRun, { version: 2 }), "first");
-  assert.ok(proxy.requests.every((request) => request.method !== "DELETE"));
+  assert.ok(proxy.requests.every((request) => request.kind !== "remove"));
   await group.removeTags(["of absent"]);
   await connect(proxy.address, { bypass: () => true }).group.setIfAbsent("absent", "uncommitted");
   await assert.rejects(group.setIfAbsent("absent", "left", { signal: AbortSignal.abort() }), { name: "AbortError" });
@@ -145,7 +143,7 @@ test("setIfAbsent stores after a miss, with its options, and removes nothing", a
 
 test("in an outage, setIfAbsent warns, and neither retries nor leaves a removal to repeat", async (t) => {
   const proxy = await Proxy.start(t, ring.address(0));
-  proxy.handle = async () => problem(503, "overloaded");
+  proxy.handle = async () => failure("RESOURCE_EXHAUSTED", "OVERLOADED");
   const { group, warnings } = connect(proxy.address);
   await group.setIfAbsent("outage", "value");
   const { lostResults, pendingRemovals } = group.stats();
@@ -155,10 +153,7 @@ test("in an outage, setIfAbsent warns, and neither retries nor leaves a removal 
 
 test("setIfAbsent replaces an old entry only if it cannot be decoded", async (t) => {
   const proxy = await Proxy.start(t, ring.address(0));
-  proxy.handle = async (request) => {
-    const response = await proxy.forward(request);
-    return { ...response, headers: { ...response.headers, age: "10" } };
-  };
+  proxy.handle = async (request) => withFields(await proxy.forward(request), { ageMs: 10_000 });
   const { group } = connect(proxy.address);
   await group.setIfAbsent("decodable", "old");
   await group.setIfAbsent("decodable", "new");
@@ -174,8 +169,9 @@ test("no request of a set undoes a later write, however late it arrives", async 
   const proxy = await Proxy.start(t, ring.address(0));
   const { group } = connect(proxy.address);
   const late: Request[] = [];
+  proxy.hidesCuts = true;
   proxy.handle = async (request) => {
-    if (request.body.length === 0) {
+    if (request.kind !== "result") {
       return proxy.forward(request);
     }
     late.push(request);
@@ -195,13 +191,13 @@ test("no request of a set undoes a later write, however late it arrives", async 
 test("an aborted set does not undo a later remove", async (t) => {
   const proxy = await Proxy.start(t, ring.address(0));
   const held = new HeldLoad<void>();
-  let isTokenReturned = false;
+  let hasResult = false;
   proxy.handle = async (request) => {
-    if (request.method === "GET") {
+    if (request.kind === "get") {
       await held.load();
     }
     const response = await proxy.forward(request);
-    isTokenReturned ||= request.method === "POST";
+    hasResult ||= request.kind === "result";
     return response;
   };
   const controller = new AbortController();
@@ -212,7 +208,7 @@ test("an aborted set does not undo a later remove", async (t) => {
   const direct = connect(ring.address(1)).group;
   await direct.remove("aborted set");
   held.finish();
-  await waitUntil(() => isTokenReturned);
+  await waitUntil(() => hasResult);
   assert.equal(await direct.getOrLoad("aborted set", () => "new"), "new");
 });
 
@@ -265,7 +261,7 @@ test("an abort ends one call, and its load still serves the others", async () =>
   assert.deepEqual([await other, await cached(), held.runs], ["value", "value", 1]);
 });
 
-test("a token that arrives after its caller has left is declined", async (t) => {
+test("a request to load that arrives after its caller has left is declined", async (t) => {
   const proxy = await Proxy.start(t, ring.address(0));
   const controller = new AbortController();
   proxy.handle = (request) => {
@@ -274,7 +270,7 @@ test("a token that arrives after its caller has left is declined", async (t) => 
   };
   const call = connect(proxy.address).group.getOrLoad("left", mustNotRun, { signal: controller.signal });
   await assert.rejects(call, { name: "AbortError" });
-  await waitUntil(() => proxy.requests.some((request) => request.headers["groupcache-operation"] === "declined"));
+  await waitUntil(() => proxy.requests.some((request) => request.result?.declined));
 });
 
 test("a function runs in the asynchronous context of its own caller", async () => {
@@ -307,105 +303,26 @@ test("waiting Gets hold up neither results nor the reads of a loader", async (t)
   assert.equal(group.stats().directLoads, 0);
 });
 
-test("the Gets that have a connection are bounded, and the queue is refused if it stalls", async () => {
-  const slots = new GetSlots({ ...PATIENT, nodeTimeoutMs: 50 });
-  const held = new HeldLoad<void>();
-  let refused = 0;
-  const gets = times(1000, () => slots.run(held.load).catch(() => refused++));
-  await waitUntil(() => held.runs + refused === 1000);
-  assert.ok(held.runs >= 700 && held.runs <= 764, `${held.runs} Gets were sent`);
-  held.finish();
-  await gets;
-  await times(1000, () => slots.run(held.load));
+test("the reads of functions do not queue behind more misses than a node runs at a time", async () => {
+  const { group } = connect(ring.address(0), { fallback: false });
+  const values = await times(4500, (index) =>
+    group.getOrLoad(`outer ${index}`, () => group.getOrLoad(`inner ${index % 10}`, () => "inner")),
+  );
+  assert.deepEqual([new Set(values), group.stats().directLoads, group.stats().lostResults], [new Set(["inner"]), 0, 0]);
 });
 
-test("results go ahead of Gets, so that a burst does not collect more tokens than it can return", async () => {
-  const slots = new GetSlots(PATIENT);
-  const first = new HeldLoad<void>();
-  const rest = new HeldLoad<void>();
-  const get = new HeldLoad<void>();
-  const firstResults = times(30, () => slots.runResult(first.load));
-  const otherResults = times(70, () => slots.runResult(rest.load));
-  const queued = slots.run(get.load);
-  assert.equal(first.runs + rest.runs, 100);
-  first.finish();
-  await firstResults;
-  assert.equal(get.runs, 0);
-  rest.finish();
-  get.finish();
-  await Promise.all([otherResults, queued]);
-});
-
-test("slow results leave fewer slots, and fast Gets restore them", async (t) => {
-  const slots = new GetSlots(PATIENT);
-  let now = performance.now();
-  t.mock.method(performance, "now", () => now);
-  async function sentAtOnce(): Promise<number> {
-    const held = new HeldLoad<void>();
-    const gets = times(100, () => slots.run(held.load));
-    const sent = held.runs;
-    held.finish();
-    await gets;
-    return sent;
-  }
-  assert.deepEqual([await sentAtOnce(), await sentAtOnce()], [16, 64]);
-  await times(5, () => slots.runResult(async () => (now += PATIENT.renewMs / 2)));
-  assert.deepEqual([await sentAtOnce(), await sentAtOnce()], [4, 64]);
-});
-
-test("Gets whose responses came during a pause of the process do not count as waiting", async () => {
-  const slots = new GetSlots(PATIENT);
-  const held = new HeldLoad<void>();
-  const gets = times(100, () => slots.run(held.load));
-  const sent = held.runs;
-  // After the pause, this timer runs behind those of the Gets, and before any I/O.
-  const sentBeforeReading = new Promise((resolve) => setTimeout(() => resolve(held.runs), 100));
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 150);
-  assert.equal(await sentBeforeReading, sent);
-  held.finish();
-  await gets;
-});
-
-test("a token is not renewed behind its result, unless that is large", async (t) => {
+test("a read runs its function if too many wait at the node", async (t) => {
   const proxy = await Proxy.start(t, ring.address(0));
+  proxy.handle = async () => failure("RESOURCE_EXHAUSTED", "NO_ROOM");
   const { group } = connect(proxy.address);
-  function renewals(key: string): number {
-    const ofKey = proxy.requests.filter((request) => request.path.endsWith(key));
-    return ofKey.filter((request) => request.headers["groupcache-operation"] === "renew").length;
-  }
-  proxy.handle = async (request) => {
-    if (request.headers["groupcache-operation"] === "loaded") {
-      await waitUntil(() => renewals("large-result") >= 3);
-    }
-    const response = await proxy.forward(request);
-    return { ...response, headers: { ...response.headers, "groupcache-renew-ms": "200" } };
-  };
-  const small = group.getOrLoad("small-result", () => "v");
-  await waitUntil(() => proxy.requests.some((request) => request.method === "POST"));
-  await Promise.all([small, group.getOrLoad("large-result", () => "v".repeat(100_000))]);
-  assert.deepEqual([renewals("small-result"), group.stats().lostResults], [0, 0]);
-});
-
-test("a token has one renewal under way at a time", async (t) => {
-  const proxy = await Proxy.start(t, ring.address(0));
-  let renewals = 0;
-  proxy.handle = async (request) => {
-    if (request.headers["groupcache-operation"] === "renew") {
-      renewals++;
-      return never();
-    }
-    const response = await proxy.forward(request);
-    return { ...response, headers: { ...response.headers, "groupcache-renew-ms": "200" } };
-  };
-  const start = performance.now();
-  await connect(proxy.address).group.getOrLoad("renewals", () => waitUntil(() => renewals >= 8));
-  // A timer can fire just before its deadline, which allows a second attempt. So at least three had to time out.
-  assert.ok(performance.now() - start >= 3 * 200);
+  assert.equal(await group.getOrLoad("no room", () => "direct"), "direct");
+  assert.deepEqual([proxy.gets().length, group.stats().unavailable], [1, 1]);
 });
 
 test("a Get that times out at the node is repeated, until the load timeout", async (t) => {
   const proxy = await Proxy.start(t, ring.address(0));
-  proxy.handle = async (request) => (proxy.gets().length < 3 ? problem(504, "deadline") : proxy.forward(request));
+  proxy.handle = async (request) =>
+    proxy.gets().length < 3 ? failure("DEADLINE_EXCEEDED", "DEADLINE") : proxy.forward(request);
   const { group } = connect(proxy.address, { fallback: false });
   assert.equal(await group.getOrLoad("repeated", () => 1), 1);
 

@@ -5,7 +5,7 @@ import dns from "node:dns/promises";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 
-import { never, problem, Proxy } from "./proxy.js";
+import { failure, never, Proxy } from "./proxy.js";
 import { ADMIN_PORT, CLUSTER_PORT, connect, DATA_PORT, PATIENT, REDIS_PORT } from "./ring.js";
 import { ring } from "./shared-ring.js";
 import { HeldLoad, mustNotRun, times, waitUntil } from "./waiting.js";
@@ -20,7 +20,7 @@ test("calls go to another node if one refuses, cuts or is not ready", async (t) 
   const cutting = await Proxy.start(t, ring.address(0));
   cutting.handle = async () => "cut";
   const starting = await Proxy.start(t, ring.address(0));
-  starting.handle = async () => problem(503, "not-ready");
+  starting.handle = async () => failure("UNAVAILABLE", "NOT_READY");
   for (const bad of [UNUSED, cutting.address, starting.address]) {
     const { group, warnings } = connect([bad, ring.address(1)], { fallback: false });
     await times(4, (index) => group.getOrLoad(`${bad} ${index}`, () => index));
@@ -40,7 +40,7 @@ test("a hung node gets only probes until it answers again", async (t) => {
   assert.equal(await group.getOrLoad("hung", () => "direct"), "direct");
   assert.match(String(warnings), /no answer for 500 ms/);
   assert.equal(await group.getOrLoad("hung again", () => "direct"), "direct");
-  assert.ok(proxy.gets().every((get) => get.path.endsWith("/hung")));
+  assert.ok(proxy.gets().every((get) => get.key === "hung"));
 
   await connect(ring.address(0)).group.set("hung", "cached");
   proxy.handle = (request) => proxy.forward(request);
@@ -85,9 +85,9 @@ test("a node that answers probes is not given up during a long wait", async (t) 
   const holder = connect(ring.address(1)).group.getOrLoad("long wait", held.load);
   await held.started();
   // Answered in this process, so that a busy host delays the probes and the client's clock alike.
-  proxy.handle = async (request) => (request.path === "/" ? problem(404, "path") : proxy.forward(request));
+  proxy.handle = async (request) => (request.kind === "probe" ? {} : proxy.forward(request));
   const waiter = connect(proxy.address, { nodeTimeoutMs: 800 }).group.getOrLoad("long wait", mustNotRun);
-  await waitUntil(() => proxy.requests.filter((request) => request.path === "/").length > 8);
+  await waitUntil(() => proxy.requestsOf("probe").length > 8);
   held.finish("value");
   assert.deepEqual([await holder, await waiter], ["value", "value"]);
 });
@@ -128,19 +128,20 @@ test("a call does not share a direct load that has started", async () => {
 
 test("a removal that has not reached all nodes is repeated", async (t) => {
   const proxy = await Proxy.start(t, ring.address(0));
-  proxy.handle = async (request) => (proxy.requests.length < 3 ? problem(503, "partial") : proxy.forward(request));
+  proxy.handle = async (request) =>
+    proxy.requests.length < 3 ? failure("UNAVAILABLE", "PARTIAL") : proxy.forward(request);
   await connect(proxy.address).group.remove("partial");
   assert.equal(proxy.requests.length, 3);
 });
 
 test("a result that a proxy rejects releases the other callers", async (t) => {
   const proxy = await Proxy.start(t, ring.address(0));
-  proxy.handle = async (request) =>
-    request.headers["groupcache-operation"] === "loaded" ? problem(413, "value-too-large") : proxy.forward(request);
+  proxy.handle = async (request) => (request.kind === "result" ? "cut" : proxy.forward(request));
   const { group, warnings } = connect(proxy.address);
   assert.equal(await group.getOrLoad("rejected", () => "value"), "value");
-  assert.equal(proxy.requests.at(-1)?.headers["groupcache-operation"], "failed");
-  assert.match(String(warnings), /413/);
+  await waitUntil(() => group.stats().lostResults === 1);
+  assert.match(String(warnings), /may not have been cached.*INTERNAL_ERROR/);
+  assert.equal(await connect(ring.address(1), { fallback: false }).group.getOrLoad("rejected", () => "own"), "own");
 });
 
 test("reads continue while DNS does not answer", async (t) => {

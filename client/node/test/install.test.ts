@@ -48,7 +48,13 @@ before(async () => {
   writeFileSync(join(application, "package.json"), "{}");
   // As on the page. Otherwise npm 12 refuses a Git URL.
   writeFileSync(join(application, ".npmrc"), "allow-git=root\n");
-  await run("npm", ["install", "--no-audit", "--no-fund", process.env.GROUPCACHE_PACKAGE ?? (await pack())]);
+  await run("npm", [
+    "install",
+    "--prefer-offline",
+    "--no-audit",
+    "--no-fund",
+    process.env.GROUPCACHE_PACKAGE ?? (await pack()),
+  ]);
 });
 
 test("the first example of the page runs as an ES module and as CommonJS, and its process exits", async () => {
@@ -65,13 +71,16 @@ test("the first example of the page runs as an ES module and as CommonJS, and it
   assert.equal(await run(process.execPath, ["example.cjs"]), expected);
 });
 
-test("both forms have types, and the package has no dependencies", async () => {
+test("both forms have types, and the package has no further dependencies", async () => {
   const files = ["typed.mts", "typed.cts"];
   files.forEach((file) => writeFileSync(join(application, file), TYPED_USE));
   const tsc = [join(PACKAGE, "node_modules/typescript/bin/tsc"), "--noEmit", "--strict", "--module", "node16"];
   await run(process.execPath, [...tsc, "--lib", "es2022", "--skipDefaultLibCheck", ...files]);
   const lock = JSON.parse(readFileSync(join(application, "package-lock.json"), "utf8"));
-  assert.deepEqual(Object.keys(lock.packages), ["", "node_modules/groupcache-client"]);
+  assert.deepEqual(Object.keys(lock.packages), [
+    "",
+    ...["groupcache-client", "long", "protobufjs", "xxhash-wasm"].map((name) => `node_modules/${name}`),
+  ]);
 });
 
 test("the package has a README", () => {

@@ -13,7 +13,7 @@ import { HeldLoad, mustNotRun, waitUntil } from "./waiting.js";
 
 const other = connect(ring.addresses, {}, "impatient").group;
 
-/** Starts a function that has a token, and waits until its load has timed out. The returned function ends it. */
+/** Starts the function of a load, and waits until that has timed out. The returned function ends it. */
 async function outlastLoad(group: Group): Promise<{ key: string; finish: () => Promise<void> }> {
   for (;;) {
     const key = randomUUID();
@@ -21,7 +21,7 @@ async function outlastLoad(group: Group): Promise<{ key: string; finish: () => P
     const { loads } = group.stats();
     const call = group.getOrLoad(key, held.load, { tags: [key] });
     await held.started();
-    // On a busy host, the load can time out before its token is issued.
+    // On a busy host, the load can time out before a caller is asked.
     if (group.stats().loads > loads) {
       assert.equal(await other.getOrLoad(key, () => "own", { ttlMs: 0 }), "own", "a waiting caller is released");
       async function finish(): Promise<void> {
@@ -46,7 +46,7 @@ async function isCachedLate(group: Group, meanwhile: (key: string) => Promise<un
   return group.stats().lostResults === 0 && (await other.getOrLoad(key, mustNotRun)) === "late";
 }
 
-/** On a busy host, the new tokens can expire too, so the test is repeated. */
+/** On a busy host, the new attempts can expire too, so the test is repeated. */
 async function assertCached(meanwhile: (key: string) => Promise<unknown>): Promise<void> {
   await waitUntil(() => isCachedLate(connect(ring.addresses, {}, "impatient").group, meanwhile));
 }
@@ -63,20 +63,20 @@ test("a late result is cached after the next caller's load has timed out too", a
   });
 });
 
-test("a late result takes a third token if its second has expired too", async (t) => {
+test("a late result takes a third attempt if its second has expired too", async (t) => {
   const proxy = await Proxy.start(t, ring.address(0));
   let results = 0;
   proxy.handle = async (request) => {
-    if (request.body.toString().includes("late") && ++results === 2) {
-      // Waiting for the timeout would race with the owner's timer, so this ends the token instead.
-      await proxy.forward({ ...request, headers: { ...request.headers, "groupcache-operation": "declined" } });
+    if (String(request.result?.value).includes("late") && ++results === 1) {
+      // Waiting for the timeout would race with the owner's timer, so this ends the attempt instead.
+      request.result = { attemptId: request.result?.attemptId ?? 0, declined: {} };
     }
     return proxy.forward(request);
   };
   await waitUntil(async () => {
     results = 0;
     const { group } = connect(proxy.address, {}, "impatient");
-    return (await isCachedLate(group, async () => {})) && results > 2;
+    return (await isCachedLate(group, async () => {})) && results > 1;
   });
 });
 
@@ -84,10 +84,12 @@ test("a late result is not cached at a node that does not state the age that it 
   const proxy = await Proxy.start(t, ring.address(0));
   proxy.handle = async (request) => {
     const response = await proxy.forward(request);
-    delete response.headers["groupcache-max-view-age-ms"];
+    if (response.load !== undefined) {
+      response.load.attempts[0].maxViewAgeMs = null;
+    }
     return response;
   };
-  // On a busy host, the first token may still be valid, or the Get of a new one may fail, so the test is repeated.
+  // On a busy host, the first attempt may still be valid, or the Get of a new one may fail, so the test is repeated.
   await waitUntil(async () => {
     const { group, warnings } = connect(proxy.address, {}, "impatient");
     const { key, finish } = await outlastLoad(group);

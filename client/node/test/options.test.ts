@@ -39,11 +39,7 @@ test("a TTL can be any number from 0 to Infinity, or depend on the result", asyn
   await group.getOrLoad("ttl of the group", () => 1, { ttlMs: Infinity });
   await group.set("ttl of set", 0.1, { ttlMs: (value) => value });
   await group.getOrLoad("no ttl", () => null, { ttlMs: (value) => (value === null ? 0 : 60_000) });
-  const results = proxy.requests.filter((request) => request.headers["groupcache-operation"] === "loaded");
-  assert.deepEqual(
-    results.map((request) => request.headers["groupcache-ttl-ms"]),
-    ["90002", undefined, "1", "0"],
-  );
+  assert.deepEqual(proxy.ttls(), [90_002, undefined, 1, 0]);
   assert.equal(await group.getOrLoad("no ttl", () => "loaded again"), "loaded again");
   assert.equal(warnings.length, 0);
 

@@ -3,8 +3,7 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { describe, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
+import { test } from "node:test";
 
 import { Application } from "./application-process.js";
 import { Proxy } from "./proxy.js";
@@ -48,49 +47,34 @@ test("no old value returns after a removal, and the new one is cached", async (t
   }
 });
 
-// These mostly wait.
-describe("a load token", { concurrency: true }, () => {
-  test("is kept by a load that takes longer than renewMs", async (t) => {
-    const renewMs = 4000;
-    const holder = new Application(t, ring.addresses, { renewMs });
-    const waiter = new Application(t, ring.addresses, { renewMs });
-    const held = new HeldLoad<string>();
-    holder.source = held.load;
-    const first = holder.read("slow");
-    await held.started();
-    const second = waiter.read("slow");
-    await sleep(renewMs + 500);
-    held.finish("value");
-    assert.deepEqual([await first, await second], ["value", "value"]);
-  });
+test("a load passes on when its process is killed", async (t) => {
+  const holder = new Application(t, ring.addresses);
+  const waiter = new Application(t, ring.addresses);
+  const held = new HeldLoad<string>();
+  holder.source = held.load;
+  void holder.read("killed");
+  await held.started();
+  const next = waiter.read("killed");
+  holder.kill();
+  await waitUntil(async () => (await waiter.stats()).loads === 1);
+  assert.equal(await next, "killed");
+});
 
-  test("passes on when its holder is killed", async (t) => {
-    const holder = new Application(t, ring.addresses, { renewMs: 2000 });
-    const waiter = new Application(t, ring.addresses);
-    const held = new HeldLoad<string>();
-    holder.source = held.load;
-    void holder.read("killed");
-    await held.started();
-    const next = waiter.read("killed");
-    holder.kill();
-    await waitUntil(async () => (await waiter.stats()).loads === 1);
-    assert.equal(await next, "killed");
-  });
-
-  test("passes on when its holder blocks the event loop, whose result then replaces no other", async (t) => {
-    const holder = new Application(t, ring.addresses, { renewMs: 2000 });
-    const waiter = new Application(t, ring.addresses);
-    const held = new HeldLoad<string>();
-    holder.source = held.load;
-    const blocked = holder.read("blocked");
-    await held.started();
-    const file = join(scratchFolder(), "continue");
-    holder.blockEventLoop(file);
+test("a blocked event loop holds a key until the load timeout, and its result then replaces no other", async (t) => {
+  const holder = new Application(t, ring.addresses, {}, "brief");
+  const waiter = new Application(t, ring.addresses, {}, "brief");
+  const held = new HeldLoad<string>();
+  holder.source = held.load;
+  const blocked = holder.read("blocked");
+  await held.started();
+  const file = join(scratchFolder(), "continue");
+  holder.blockEventLoop(file);
+  await waitUntil(async () => {
     assert.equal(await waiter.read("blocked"), "blocked");
-    assert.equal((await waiter.stats()).loads, 1);
-    writeFileSync(file, "");
-    held.finish("late");
-    assert.deepEqual([await blocked, await holder.read("blocked")], ["late", "blocked"]);
-    await waitUntil(async () => (await holder.stats()).lostResults === 1);
+    return (await waiter.stats()).hits > 0;
   });
+  writeFileSync(file, "");
+  held.finish("late");
+  assert.deepEqual([await blocked, await holder.read("blocked")], ["late", "blocked"]);
+  await waitUntil(async () => (await holder.stats()).lostResults === 1);
 });

@@ -10,14 +10,16 @@ import type { ClientOptions, Group } from "groupcache-client";
 
 import { Cluster } from "../dist/esm/cluster.js";
 import { FailedRemovals } from "../dist/esm/failed-removals.js";
-import { type Collection, pathOf } from "../dist/esm/messages.js";
+import { type Collection, GroupApi } from "../dist/esm/group-api.js";
+import { timeoutsOf } from "../dist/esm/options.js";
 import { Report } from "../dist/esm/report.js";
-import { never, problem, Proxy, type Request } from "./proxy.js";
+import { failure, hasSourceVersion as isRepeat, never, Proxy } from "./proxy.js";
 import { connect, PATIENT } from "./ring.js";
 import { ring } from "./shared-ring.js";
 import { HeldLoad, mustNotRun, TIMEOUT_MS, times, waitUntil } from "./waiting.js";
 
 const UNAVAILABLE = { name: "CacheError", code: "unavailable" };
+const PARTIAL = failure("UNAVAILABLE", "PARTIAL");
 const HASTY = { nodeTimeoutMs: 400, writeTimeoutMs: 600 };
 
 /** A client whose link to the cache is closed. Each cut advances the clock, so that a removal fails at once. */
@@ -38,8 +40,11 @@ async function cutOff(t: TestContext, options: ClientOptions = {}, name = "files
   return { ...connected, proxy, cut, mend: () => (proxy.handle = (request) => proxy.forward(request)) };
 }
 
-function isRepeat(request: Request): boolean {
-  return "groupcache-source-version" in request.headers;
+/** A list whose repeats all fail. */
+function unreachable(): { api: GroupApi; failed: FailedRemovals } {
+  const timeouts = timeoutsOf({ ...PATIENT, writeTimeoutMs: 100 });
+  const cluster = new Cluster([`${ring.ips[0]}:1`], {}, timeouts);
+  return { api: new GroupApi("files", cluster, timeouts), failed: new FailedRemovals(cluster, 100) };
 }
 
 function delivered(group: Group): Promise<void> {
@@ -60,8 +65,8 @@ for (const link of ["closed", "silent"]) {
     if (link === "silent") {
       proxy.handle = never;
     }
-    // A tag with a comma takes a second request, which the call does not get to.
-    const tags = [`${link} first tag`, `${link} last tag`, "a,b"];
+    // A tag that is too long takes a second request, which the call does not get to.
+    const tags = [`${link} first tag`, `${link} last tag`, "a,b", "x".repeat(256)];
     const writes = [
       group.remove(`${link} key`),
       group.set(`${link} set`, "replayed"),
@@ -133,7 +138,7 @@ test("a removal is pending from its abort on, so close waits for it or counts it
 test("close ends at the write timeout, even if slow repeats succeed", async (t) => {
   const { client, group, proxy } = await cutOff(t, { writeTimeoutMs: 300 });
   await assert.rejects(group.removeTags(Array.from({ length: 100 }, (_, index) => `slow ${index}`)), UNAVAILABLE);
-  proxy.handle = () => sleep(20, { status: 204, headers: {}, body: Buffer.alloc(0) });
+  proxy.handle = () => sleep(20, {});
   await client.close();
   assert.ok(group.stats().lostRemovals > 50);
 });
@@ -178,19 +183,19 @@ test("repeats pass one that keeps failing, whose pauses grow, and drop one that 
   await assert.rejects(group.remove("failing"), UNAVAILABLE);
   await Promise.all(["working", "forbidden"].map((key) => assert.rejects(group.remove(key), UNAVAILABLE)));
   proxy.handle = async (request) => {
-    if (request.path.endsWith("working")) {
+    if (request.key === "working") {
       return proxy.forward(request);
     }
-    return request.path.endsWith("failing") ? problem(503, "partial") : problem(403, "denied");
+    return request.key === "failing" ? PARTIAL : failure("PERMISSION_DENIED", "NOT_ALLOWED");
   };
   await waitUntil(() => group.stats().pendingRemovals === 1);
   assert.equal(group.stats().lostRemovals, 1);
-  assert.match(String(warnings), /given up.*403/);
+  assert.match(String(warnings), /given up.*PERMISSION_DENIED/);
 
   const arrivals: number[] = [];
   proxy.handle = async () => {
     arrivals.push(performance.now());
-    return problem(503, "partial");
+    return PARTIAL;
   };
   await waitUntil(() => (arrivals.at(-1) ?? 0) - (arrivals.at(-2) ?? Infinity) >= 350);
   assert.ok(arrivals.length <= 6, `${arrivals.length} repeats`);
@@ -230,12 +235,12 @@ test("a pause ends when a node answers another call, and at close", async (t) =>
 
 test("a client keeps 10,000 keys and 1,000 tags or prefixes, and reports the loss of others once", async () => {
   // Real calls would take seconds.
-  const failed = new FailedRemovals(new Cluster([`${ring.ips[0]}:1`], {}, TIMEOUT_MS), 100);
+  const { api, failed } = unreachable();
   const warnings: string[] = [];
   const report = new Report("files", (message) => warnings.push(message));
   function add(collection: Collection, count: number): void {
     for (let index = 0; index < count; index++) {
-      failed.add({ collection, path: pathOf("files", collection, `${index}`), report });
+      failed.add({ api, collection, name: `${index}`, report });
     }
   }
   add("keys", 10_005);
@@ -249,12 +254,11 @@ test("a client keeps 10,000 keys and 1,000 tags or prefixes, and reports the los
 });
 
 test("in a full list, the keys of sets give way to removals, and never the reverse", async () => {
-  const failed = new FailedRemovals(new Cluster([`${ring.ips[0]}:1`], {}, TIMEOUT_MS), 100);
+  const { api, failed } = unreachable();
   const [ofSets, ofRemovals] = [new Report("files", () => {}), new Report("files", () => {})];
   function add(report: Report, name: string, count: number): void {
     for (let index = 0; index < count; index++) {
-      const path = pathOf("files", "keys", name + index);
-      failed.add({ collection: "keys", path, report, isOfSet: report === ofSets });
+      failed.add({ api, collection: "keys", name: name + index, report, isOfSet: report === ofSets });
     }
   }
   const counts = () => [ofSets, ofRemovals].map(({ stats }) => [stats.pendingRemovals, stats.lostRemovals]);
@@ -276,7 +280,7 @@ test("removals are repeated before the keys of sets, also if a set of the same k
   }
   const repeated: unknown[] = [];
   proxy.handle = (request) => {
-    repeated.push(request.path.split("/").at(-1));
+    repeated.push(request.key);
     return proxy.forward(request);
   };
   await client.close();
@@ -287,8 +291,7 @@ test("a removal that keeps failing does not block the repeats of sets", async (t
   const { group, proxy } = await cutOff(t);
   await assert.rejects(group.remove("failing"), UNAVAILABLE);
   await assert.rejects(group.set("working", "value"), UNAVAILABLE);
-  proxy.handle = async (request) =>
-    request.path.endsWith("failing") ? problem(503, "partial") : proxy.forward(request);
+  proxy.handle = async (request) => (request.key === "failing" ? PARTIAL : proxy.forward(request));
   await waitUntil(() => group.stats().pendingRemovals === 1);
   assert.equal(group.stats().lostRemovals, 0);
 });
@@ -305,8 +308,8 @@ test("clients that reconnect together deliver their lists and nothing else, whil
     assert.equal(await reader.getOrLoad("bystander", mustNotRun), "cached");
     return groups.every((group) => group.stats().pendingRemovals === 0);
   });
-  assert.equal(new Set(proxy.requests.filter(isRepeat).map((request) => request.path)).size, 20);
-  assert.ok(proxy.requests.every((request) => request.path === "/" || request.path.includes("/keys/herd-")));
+  assert.equal(new Set(proxy.requests.filter(isRepeat).map((request) => request.key)).size, 20);
+  assert.ok(proxy.requests.every((request) => request.kind === "probe" || request.key.startsWith("herd-")));
 });
 
 test("with repeatFailedRemovals: false, nothing is kept", async (t) => {
@@ -338,7 +341,7 @@ test("a script makes a last attempt at its end", async (t) => {
   const proxy = await Proxy.start(t, ring.address(0));
   proxy.handle = async (request) => {
     const isLastAttempt = proxy.requests.filter(isRepeat).length > 1;
-    return isLastAttempt ? proxy.forward(request) : problem(503, "partial");
+    return isLastAttempt ? proxy.forward(request) : PARTIAL;
   };
   assert.equal(await runScript(proxy.address, TIMEOUT_MS), "");
   assert.equal(await direct.getOrLoad("script", () => "new"), "new");

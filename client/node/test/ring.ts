@@ -25,6 +25,7 @@ invalidation: { stalenessBoundSeconds: 10 }
 groups:
   - { name: files, maxBytes: 64Mi, loader: Caller, loadTimeoutMilliseconds: 60000 }
   - { name: impatient, maxBytes: 16Mi, loader: Caller, loadTimeoutMilliseconds: 300 }
+  - { name: brief, maxBytes: 16Mi, loader: Caller, loadTimeoutMilliseconds: 3000 }
   - { name: revalidating, maxBytes: 16Mi, loader: Caller, loadTimeoutMilliseconds: 60000,
       ttlSeconds: 600, staleWhileRevalidateSeconds: 600 }
   - { name: tolerant, maxBytes: 16Mi, loader: Caller, loadTimeoutMilliseconds: 60000,
@@ -36,7 +37,7 @@ groups:
 const STARTING = { intervalMs: 500, timeoutMs: 180_000 };
 
 /** With these, a busy host does not look like a failure. */
-export const PATIENT = { nodeTimeoutMs: TIMEOUT_MS, renewMs: TIMEOUT_MS, writeTimeoutMs: TIMEOUT_MS };
+export const PATIENT = { nodeTimeoutMs: TIMEOUT_MS, writeTimeoutMs: TIMEOUT_MS };
 
 // The tests choose their own tokens.
 delete process.env.GROUPCACHE_TOKEN;
@@ -113,6 +114,10 @@ export class Ring {
     if (node?.kill("SIGKILL")) {
       await once(node, "exit");
     }
+  }
+
+  signal(index: number, signal: NodeJS.Signals): void {
+    this.#nodes[index]?.kill(signal);
   }
 
   async stop(): Promise<void> {

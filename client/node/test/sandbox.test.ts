@@ -17,7 +17,7 @@ function loadInSandbox() {
   const sandbox = createContext({ Buffer, TextDecoder, URL, process: { nextTick() {} } });
   const modules = new Map<string, object>();
   function load(name: string): unknown {
-    if (name.startsWith("node:")) {
+    if (!name.startsWith("./")) {
       return createRequire(import.meta.url)(name);
     }
     if (!modules.has(name)) {

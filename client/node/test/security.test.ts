@@ -108,10 +108,7 @@ test("an option wins over GROUPCACHE_TOKEN, and an empty token is none", async (
   for (const { variable, options, sent } of cases) {
     setVariable(t, variable);
     await Promise.allSettled([connect(proxy.address, options).group.getIfCached("token")]);
-    assert.deepEqual(
-      proxy.requests.splice(0).map((request) => request.headers.authorization),
-      [sent],
-    );
+    assert.deepEqual(new Set(proxy.headers.splice(0).map((headers) => headers.authorization)), new Set([sent]));
   }
 });
 
@@ -127,7 +124,7 @@ test("the node's reason for a refusal is in the error, and in one warning for ca
   const response = await fetch(`http://${plaintext.address(0)}/v1/groups/files/keys/refused`);
   const { detail } = (await response.json()) as { detail: string };
   const { client, group, warnings } = connect(plaintext.addresses);
-  const refusal = { code: "not-allowed", message: `the cache answered 401: ${detail}` };
+  const refusal = { code: "not-allowed", message: `the cache answered UNAUTHENTICATED: ${detail}` };
   await assert.rejects(client.cacheManager("files").get("refused"), refusal);
   await assert.rejects(group.getOrLoad("refused", mustNotRun), refusal);
   await assert.rejects(group.set("refused", 1), refusal);

@@ -2,6 +2,8 @@
 
 import "./values.test.js";
 import "./calls.test.js";
+import "./sessions.test.js";
+import "./previous-release.test.js";
 import "./late-results.test.js";
 import "./options.test.js";
 import "./pages.test.js";

@@ -5,7 +5,7 @@ import { test } from "node:test";
 
 import { Client, type Codec } from "groupcache-client";
 
-import { Proxy } from "./proxy.js";
+import { Proxy, withFields } from "./proxy.js";
 import { connect } from "./ring.js";
 import { ring } from "./shared-ring.js";
 import { HeldLoad, mustNotRun, times, waitUntil } from "./waiting.js";
@@ -133,18 +133,15 @@ test("a forged or undecodable entry is a miss", async () => {
 
 test("an entry of another version is a miss, and is replaced once it is old", async (t) => {
   const proxy = await Proxy.start(t, ring.address(0));
-  let age = "9";
-  proxy.handle = async (request) => {
-    const response = await proxy.forward(request);
-    return { ...response, headers: { ...response.headers, age } };
-  };
+  let ageMs = 9999;
+  proxy.handle = async (request) => withFields(await proxy.forward(request), { ageMs });
   const { group } = connect(proxy.address);
   await group.getOrLoad("versioned", () => "old", { version: 1 });
   assert.equal(await group.getOrLoad("versioned", () => "new", { version: 2 }), "new");
   assert.equal(await group.getOrLoad("versioned", mustNotRun, { version: 1 }), "old");
-  assert.ok(proxy.requests.every((request) => request.method !== "DELETE"));
+  assert.ok(proxy.requests.every((request) => request.kind !== "remove"));
 
-  age = "10";
+  ageMs = 10_000;
   await waitUntil(async () => {
     assert.equal(await group.getOrLoad("versioned", () => "new", { version: 2 }), "new");
     return group.stats().loads > 1;

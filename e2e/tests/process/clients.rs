@@ -1,7 +1,7 @@
 //! The clients run one getter per cluster, whatever happens to the caller that runs it.
 //!
 //! 1,000 callers in 10 processes load one key, with each client of `drivers/README.md`. The getter fails, hangs, is
-//! canceled or is killed; after a kill, another takes over within 0.5 s, or in Node.js once its token expires.
+//! canceled or is killed; after a kill, another takes over within 0.5 s.
 //!
 //! Guarantee: P4.
 
@@ -41,9 +41,6 @@ const LOAD: Duration = Duration::from_millis(500);
 
 /// How soon another caller must take over a load.
 const TAKEOVER: Duration = Duration::from_millis(500);
-
-/// A load token lasts this long without a renewal. Nothing else tells the nodes that a Node.js process has died.
-const TOKEN_RENEWAL: Duration = Duration::from_secs(2);
 
 fn configuration(bound_seconds: u64) -> Value {
     json!({
@@ -180,8 +177,7 @@ impl Application {
         load.answer(|_| "=value");
         ensure_all(calls.iter().flatten(), "=value")?;
         self.ensure_no_load(Duration::ZERO)?;
-        let limit = if self.language == Language::Node { TOKEN_RENEWAL + TAKEOVER } else { TAKEOVER };
-        ensure!(takeover < limit, "the next getter started after {takeover:?}");
+        ensure!(takeover < TAKEOVER, "the next getter started after {takeover:?}");
         Ok(takeover)
     }
 }

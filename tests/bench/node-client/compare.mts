@@ -1,8 +1,7 @@
-// Compares the CPU time of a hit with that of node:http alone, and of ioredis. It starts all servers on loopback.
+// Compares the CPU time of a hit with that of ioredis. It starts all servers on loopback.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { Agent, get } from "node:http";
 
 import { Client } from "groupcache-client";
 import { Redis } from "ioredis";
@@ -40,18 +39,6 @@ function rows(): unknown {
   return Array.from({ length: 100 }, (_, id) => row(id));
 }
 
-/** The least that any client on node:http does: no timeout, no choice of a node, and no check of the value. */
-function getJson(agent: Agent, host: string, port: string, key: string): Promise<unknown> {
-  return new Promise((resolve, reject) => {
-    const request = get({ agent, host, port, path: `/v1/groups/${GROUP}/keys/${key}` }, (response) => {
-      const chunks: Buffer[] = [];
-      response.on("data", (chunk: Buffer) => chunks.push(chunk));
-      response.on("end", () => resolve(JSON.parse(Buffer.concat(chunks).toString())));
-    });
-    request.on("error", reject);
-  });
-}
-
 /** Counts all threads of this process, in user and in kernel mode. */
 async function microsecondsPerHit(read: Read, { atOnce, hits }: Workload): Promise<number> {
   const start = process.cpuUsage();
@@ -68,17 +55,12 @@ function median(numbers: number[]): number {
 
 async function compare(workload: Workload, name: string, node: URL, redis: Redis): Promise<void> {
   const group = new Client(node.host, { fallback: false }).group(GROUP);
-  const agent = new Agent({ keepAlive: true });
-  const { hostname, port } = node;
   const reads: Read[] = [
     group.wrap(name, (id: number) => workload.value(id)),
-    (id) => getJson(agent, hostname, port, name + id),
     async (id) => JSON.parse((await redis.get(name + id)) ?? ""),
   ];
   for (let id = 0; id < KEYS; id++) {
-    const body = JSON.stringify(workload.value(id));
-    await fetch(new URL(`/v1/groups/${GROUP}/keys/${name}${id}`, node), { method: "PUT", body });
-    await redis.set(name + id, body);
+    await redis.set(name + id, JSON.stringify(workload.value(id)));
     for (const read of reads) {
       assert.deepEqual(await read(id), workload.value(id));
     }
@@ -104,7 +86,7 @@ const server = spawn(process.env.REDIS_SERVER ?? "redis-server", flags, { cwd: s
 process.on("exit", () => server.kill("SIGKILL"));
 await ring.waitUntilCaching();
 const redis = new Redis(redisPort, node.hostname);
-console.log("| Hit | This client | node:http alone | ioredis |\n|---|--:|--:|--:|");
+console.log("| Hit | This client | ioredis |\n|---|--:|--:|");
 for (const [index, workload] of WORKLOADS.entries()) {
   await compare(workload, `workload${index}-`, node, redis);
 }

@@ -28,7 +28,7 @@ pub(super) struct Package {
     parents: Vec<String>,
 }
 
-/// The tarball for npm, which has no dependencies, the jars, and the libraries in the client's jar.
+/// The tarball for npm, which contains none of its dependencies, the jars, and the libraries in the client's jar.
 pub(super) fn clients(libraries: &[Library]) -> Vec<Package> {
     let client = format!("pkg:maven/dev.groupcache/groupcache-{CLIENT}@{VERSION}");
     let starter = format!("pkg:maven/dev.groupcache/groupcache-{STARTER}@{VERSION}");

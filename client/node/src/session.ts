@@ -1,0 +1,185 @@
+// The stream that carries Gets, the node's requests to load their keys, and the results. See session.proto.
+
+import { type Failure, failureOf, reasonOf } from "./failure.js";
+import { type Channel, GrpcStream, type Wait } from "./grpc-stream.js";
+import { LoadAttempt } from "./load-attempt.js";
+import {
+  type GetResponse,
+  type GetterRequest,
+  type GetterResult,
+  type Owners,
+  SESSION,
+  type SessionCalls,
+  type SessionRequest,
+  type SessionResponse,
+} from "./messages.js";
+
+/** With one more call or result, a message stays below the node's limit of 256 KiB. */
+const FULL_MESSAGE_BYTES = 128 << 10;
+/** More than the fields of a call or result take, apart from its group, key, value and tags. */
+const ITEM_BYTES = 512;
+
+export interface Get {
+  group: string;
+  key: Uint8Array;
+  depth: number;
+  /** For the node. */
+  deadlineMs: number;
+}
+
+/** `null` answers a probe, or says that an attempt is ready or canceled. */
+export type Reply = GetResponse | LoadAttempt | null;
+
+export class Session extends GrpcStream<SessionRequest, SessionResponse, Reply> {
+  readonly #onOwners: (owners: Owners) => void;
+  readonly #resultWait: Wait;
+  #lastGroup = "";
+  #lastId = 0;
+  #unsentBytes = 0;
+  readonly #attempts = new Map<number, LoadAttempt>();
+  readonly #attemptsByCall = new Map<number, LoadAttempt>();
+  /** The parts so far of large values, by call. */
+  readonly #parts = new Map<number, Uint8Array[]>();
+
+  constructor(channel: Channel, resultTimeoutMs: number, onOwners: (owners: Owners) => void) {
+    super(channel, SESSION);
+    this.#resultWait = { timeoutMs: resultTimeoutMs };
+    this.#onOwners = onOwners;
+  }
+
+  /** Returns the node's answer, or its request to load the key. */
+  get({ group, key, depth, deadlineMs }: Get, wait: Wait): Promise<Reply> {
+    const id = ++this.#lastId;
+    this.#lastGroup = group;
+    this.#callsOf(group, depth, key.length).push({ id, deadlineMs, key });
+    return this.wait(id, wait);
+  }
+
+  /** A node answers a call without keys at once, after it has read all that was sent before. */
+  async probe(wait = this.#resultWait, group = this.#lastGroup): Promise<void> {
+    const id = ++this.#lastId;
+    this.#callsOf(group, 0, 0).push({ id, keys: {} });
+    try {
+      await this.wait(id, wait);
+    } catch (error) {
+      // A refusal is an answer too.
+      if (reasonOf(error) === "") {
+        throw error;
+      }
+    }
+  }
+
+  sendResult(result: GetterResult): void {
+    const tagBytes = result.tags?.reduce((sum, tag) => sum + 3 * (tag.length + 1), 0) ?? 0;
+    const bytes = (result.value ?? result.part)?.length ?? 3 * (result.failure?.message.length ?? 0);
+    this.#requestFor(bytes + tagBytes).results.push(result);
+  }
+
+  /** Waits until the attempt is ready or canceled, or its call is answered. */
+  nextEvent(attempt: LoadAttempt): Promise<Reply> {
+    return this.wait(attempt.callId, this.#resultWait);
+  }
+
+  /** Also cancels the attempt's call, unless that is answered. */
+  forget(attempt: LoadAttempt): void {
+    if (this.#attempts.delete(attempt.id)) {
+      this.#attemptsByCall.delete(attempt.callId);
+      this.#parts.delete(attempt.callId);
+      this.settle(attempt.callId, null);
+      if (attempt.answer === undefined) {
+        this.#requestFor(0).canceled.push(attempt.callId);
+      }
+      this.endIfDone();
+    }
+  }
+
+  /** Whether the node may still take the attempt's result. */
+  isOpen(attempt: LoadAttempt): boolean {
+    return !this.hasFailed && this.#attempts.has(attempt.id);
+  }
+
+  protected override get isDone(): boolean {
+    return super.isDone && this.#attempts.size === 0;
+  }
+
+  protected receive(response: SessionResponse): void {
+    if (response.owners) {
+      this.#onOwners(response.owners);
+    }
+    for (const request of response.loads) {
+      this.#startAttempt(request);
+    }
+    for (const id of response.readyAttempts) {
+      const attempt = this.#attempts.get(id.toNumber());
+      if (attempt !== undefined) {
+        attempt.isReady = true;
+        this.settle(attempt.callId, null);
+      }
+    }
+    for (const answer of response.answers) {
+      const id = answer.id.toNumber();
+      if (Object.hasOwn(answer, "part")) {
+        this.#parts.set(id, [...(this.#parts.get(id) ?? []), answer.part]);
+      } else {
+        this.#answer(id, answer.failure ? failureOf(answer.failure) : answer.get);
+      }
+    }
+    // After the answers, because this cancels the calls that have none.
+    for (const id of response.canceledAttempts) {
+      const attempt = this.#attempts.get(id.toNumber());
+      if (attempt !== undefined) {
+        this.forget(attempt);
+      }
+    }
+    if (response.closing) {
+      this.retire();
+    }
+  }
+
+  #startAttempt(request: GetterRequest): void {
+    const attempt = new LoadAttempt(this, request);
+    const earlier = this.#attemptsByCall.get(attempt.callId);
+    if (earlier === undefined && this.settle(attempt.callId, attempt)) {
+      this.#attempts.set(attempt.id, attempt);
+      this.#attemptsByCall.set(attempt.callId, attempt);
+    } else {
+      // The call has timed out, or its first owner has failed. A function that has begun may be too old for this one.
+      this.sendResult({ attemptId: attempt.id, declined: {} });
+      earlier?.end();
+    }
+  }
+
+  #answer(id: number, answer: GetResponse | Failure | null): void {
+    const parts = this.#parts.get(id);
+    this.#parts.delete(id);
+    if (parts !== undefined && answer !== null && "value" in answer) {
+      answer.value = Buffer.concat([...parts, answer.value]);
+    }
+    const attempt = this.#attemptsByCall.get(id);
+    if (attempt !== undefined && answer !== null) {
+      attempt.answer = answer;
+    }
+    this.settle(id, answer);
+  }
+
+  #callsOf(group: string, depth: number, keyBytes: number): SessionCalls["calls"] {
+    const { groups } = this.#requestFor(3 * group.length + keyBytes);
+    let last = groups.at(-1);
+    if (last?.group !== group || last.depth !== depth) {
+      last = { group, calls: [], hasGetter: true, finishesGetter: true, depth };
+      groups.push(last);
+    }
+    return last.calls;
+  }
+
+  #requestFor(bytes: number): SessionRequest {
+    let request = this.unsent;
+    if (request === undefined || this.#unsentBytes >= FULL_MESSAGE_BYTES) {
+      request = { groups: [], canceled: [], results: [] };
+      this.send(request);
+      this.#unsentBytes = 0;
+    }
+    this.#unsentBytes += ITEM_BYTES + bytes;
+    return request;
+  }
+}
