@@ -116,17 +116,17 @@ fn section(object: &Object<'_>) -> String {
     text
 }
 
-/// The cross-field validation rules, with their error messages.
+/// The cross-field validation rules, as their error messages state them. The CRD has their CEL expressions.
 fn rules(schema: &Value) -> String {
     let mut text = String::new();
     for rule in schema["x-kubernetes-validations"].as_array().into_iter().flatten() {
         if text.is_empty() {
-            text.push_str("\nValidation rules (error message and CEL expression):\n\n");
+            text.push_str("\nValidation rules:\n\n");
         }
         // A `messageExpression` is a quoted format string followed by its arguments.
         let computed = rule["messageExpression"].as_str().and_then(|text| text.split('\'').nth(1));
         let message = cells::text(&rule["message"]) + &computed.unwrap_or_default().replace("%d", "…");
-        text.push_str(&format!("* {message}\\\n  `{}`\n", cells::text(&rule["rule"])));
+        text.push_str(&format!("* {message}\n"));
     }
     text
 }

@@ -129,9 +129,7 @@ fn visit_texts(value: &Value, visit: &mut impl FnMut(&str)) {
         Value::Object(fields) => {
             for (name, value) in fields {
                 match value {
-                    Value::String(text)
-                        if ["rule", "message", "pattern", "jsonPath"].contains(&name.as_str()) =>
-                    {
+                    Value::String(text) if ["message", "pattern", "jsonPath"].contains(&name.as_str()) => {
                         visit(text);
                     }
                     _ => visit_texts(value, visit),
