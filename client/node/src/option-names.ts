@@ -24,7 +24,6 @@ export const CLIENT_OPTIONS: OptionNames<ClientOptions> = {
   loadTimeoutMs: true,
   writeTimeoutMs: true,
   nodeTimeoutMs: true,
-  renewMs: true,
   onWarning: true,
 };
 export const TLS_OPTIONS: OptionNames<TlsOptions> = { ca: true, serverName: true };

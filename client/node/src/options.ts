@@ -24,8 +24,6 @@ export interface ClientOptions {
   writeTimeoutMs?: number;
   /** A node that answers nothing for this long, not even a probe, is given up. Default: 2,000. */
   nodeTimeoutMs?: number;
-  /** @deprecated It has no effect: the loads of a process that dies pass to others at once. */
-  renewMs?: number;
   /** Receives each warning once. Default: `process.emitWarning`. */
   onWarning?: (message: string) => void;
 }
@@ -107,7 +105,7 @@ export function timeoutsOf(options: ClientOptions): Timeouts {
     writeTimeoutMs: options.writeTimeoutMs ?? 10_000,
     nodeTimeoutMs: options.nodeTimeoutMs ?? 2_000,
   };
-  for (const [name, value] of Object.entries({ ...timeouts, renewMs: options.renewMs ?? 1 })) {
+  for (const [name, value] of Object.entries(timeouts)) {
     checkInteger(name, value, 1, MAX_TIMEOUT_MS);
   }
   return timeouts;

@@ -29,7 +29,8 @@ function buildRelease(): typeof Client {
 }
 
 test("processes of release 0.8 share entries, loads and removals with those of this one", async () => {
-  const old = new (buildRelease())(ring.addresses, { ...PATIENT, renewMs: PATIENT.nodeTimeoutMs });
+  const oldOptions = { ...PATIENT, renewMs: PATIENT.nodeTimeoutMs };
+  const old = new (buildRelease())(ring.addresses, oldOptions);
   const { client } = connect(ring.addresses);
   for (const [name, first, second] of [["old", old, client] as const, ["new", client, old] as const]) {
     let state = 0;

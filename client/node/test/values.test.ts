@@ -263,7 +263,7 @@ test("invalid settings are refused with their cause", async () => {
   assert.throws(() => new Client("http://cache:1", { tls: {} }), /contradicts/);
   assert.throws(() => new Client("cache:1", { tls: { ca: "ca.pem" } }), /not the name of a file/);
   assert.throws(() => new Client("cache:1", { token: "tökén" }), /option token.*ASCII/);
-  assert.throws(() => new Client("cache:1", { renewMs: Infinity }), /renewMs/);
+  assert.throws(() => new Client("cache:1", { nodeTimeoutMs: Infinity }), /nodeTimeoutMs/);
   const { group } = connect(ring.addresses);
   await assert.rejects(group.getOrLoad("a", mustNotRun, { ttlMs: -1 }), /ttlMs/);
   await assert.rejects(group.getOrLoad("a", Promise.resolve() as never), /pass a function/);
