@@ -7,7 +7,7 @@ use bytes::{BufMut, BytesMut};
 use prost::{Message, encode_length_delimiter, length_delimiter_len};
 use tokio_util::codec::{Decoder, LengthDelimitedCodec};
 
-/// The first bytes of a framed connection, which the server echoes. An older node rejects them as invalid HTTP.
+/// The first bytes of a framed connection, which the server echoes.
 pub const HELLO: &[u8; 24] = b"groupcache streams 1\r\n\r\n";
 
 /// Maximum message size: a value plus its surrounding fields.
