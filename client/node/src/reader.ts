@@ -105,8 +105,9 @@ export class Reader {
     if (first === undefined) {
       return;
     }
+    const depth = calls.reduce((deepest, call) => Math.max(deepest, call.depth), 0);
     // An abort does not cancel the Get, which the others of the batch share.
-    const get = this.#api.get(first.key, this.#api.timeouts.loadTimeoutMs, first.depth);
+    const get = this.#api.get(first.key, this.#api.timeouts.loadTimeoutMs, depth);
     const answer = await this.#sameTicks.gets.join(this.#orMiss(get));
     if (answer.kind === "entry" && answer.isPrivate) {
       // Another batch would again answer only one of them.
