@@ -1,8 +1,9 @@
 //! Bounds the kernel's receive buffer of a client's socket, which counts toward a container's memory limit.
 //!
-//! Linux grows the buffer to megabytes while a client sends fast, and a request that then waits for memory fills it. But
-//! a distant client needs more than the initial size. So the kernel may grow the buffer as far as that can be charged,
-//! and the size is then fixed. Fixing it from the start would also fix the window, which a later size does not raise.
+//! Linux grows the buffer to megabytes while a client sends fast, and a request that then waits for memory fills it.
+//! But a distant client needs more than the initial size. So the kernel may grow the buffer as far as that can be
+//! charged, and the size is then fixed. Fixing it from the start would also fix the window, which a later size does not
+//! raise.
 
 use std::io;
 
@@ -19,7 +20,7 @@ const MAX_BYTES: usize = 416 << 10;
 /// The input between two checks. The window that the kernel announces grows by about as much meanwhile.
 const CHECK_INTERVAL_BYTES: usize = 32 << 10;
 
-/// The charge for a receive buffer. It lasts as long as the connection, because an announced window cannot be withdrawn.
+/// The charge for a receive buffer. It lasts as long as the connection, because an offered window cannot be withdrawn.
 pub(crate) struct ReceiveBuffer {
     growth: Charge,
     state: State,
