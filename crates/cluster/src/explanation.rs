@@ -150,7 +150,7 @@ reasons! {
     SourceLag, "source_lag": "it was loaded within the group's sourceLagSeconds after a Remove, or after the node's start";
     Overtaken, "overtaken": "its last load may be outdated: a Remove or Set arrived during the load, or a higher source version is known";
     Removed, "removed": "a Remove or Set dropped it after its last load";
-    Emptied, "emptied": "the whole group was dropped after its last load: by a Flush or lease expiry";
+    Emptied, "emptied": "the whole group was dropped after its last load: by a Flush, an edit of its loader or lease expiry";
     Expired, "expired": "its TTL has expired, and it has not been loaded again";
     Evicted, "evicted": "it was evicted to make room for other keys; raise the group's maxBytes or maxKeys, or the memory limit";
     NotOwner, "not_owner": "the node does not own it, and keeps hot copies only of keys that are requested repeatedly";

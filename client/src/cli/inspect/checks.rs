@@ -275,7 +275,7 @@ fn of_queries(nodes: &[StatusResponse]) -> Option<Check> {
         return None;
     }
     Some(Check::new(
-        ["every loader is verified", "a loader puts its values or its database at risk"],
+        ["every loader is verified", "a loader's settings do not fit its source"],
         Failed,
         findings,
         "correct the settings as the finding says, or mark it as intended",

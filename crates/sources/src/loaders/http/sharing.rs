@@ -71,7 +71,7 @@ pub(super) fn private_header(status: StatusCode, headers: &HeaderMap) -> Option<
     // A 304 confirms a value that callers share already.
     let starts_session =
         headers.contains_key(SET_COOKIE) && status != StatusCode::NOT_MODIFIED && !states_lifetime(headers);
-    starts_session.then(|| format!("{SET_COOKIE} without max-age, s-maxage or {EXPIRES}"))
+    starts_session.then(|| format!("{SET_COOKIE} without a lifetime in cache-control or {EXPIRES}"))
 }
 
 fn states_lifetime(headers: &HeaderMap) -> bool {
@@ -99,10 +99,10 @@ mod tests {
             ("cache-control: Private, max-age=60", Some("cache-control: private")),
             ("cache-control: no-cache, no-store", Some("cache-control: no-store")),
             ("cache-control: max-age=60\ncdn-cache-control: no-store", Some("cdn-cache-control: no-store")),
-            ("set-cookie: a=1", Some("set-cookie without max-age, s-maxage or expires")),
+            ("set-cookie: a=1", Some("set-cookie without a lifetime in cache-control or expires")),
             (
                 "set-cookie: a=1\ncache-control: no-cache",
-                Some("set-cookie without max-age, s-maxage or expires"),
+                Some("set-cookie without a lifetime in cache-control or expires"),
             ),
             ("set-cookie: a=1\ncache-control: max-age=0", None),
             ("set-cookie: a=1\ncache-control: private=\"set-cookie\", s-maxage=60", None),
