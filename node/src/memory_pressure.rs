@@ -1,8 +1,8 @@
 //! Makes cached entries give up memory while the process is close to its container's limit.
 //!
 //! A node counts what it allocates, but not the gaps in its heap. They grow when a full cache changes its mix of sizes,
-//! and can then fill the margin that a large value needs to overdraw its budget. Nor does it count the initial buffers
-//! of its sockets, which cgroup v2 charges to the container.
+//! and can then fill the margin that a large value needs to overdraw its budget. Nor does it count all buffers of its
+//! sockets, which cgroup v2 charges to the container.
 
 use std::time::Duration;
 

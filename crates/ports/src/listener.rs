@@ -44,7 +44,6 @@ pub mod admission;
 pub mod client_listener;
 pub mod port;
 mod queued_socket;
-mod receive_buffer;
 
 /// How long a new connection may take to open and to send the bytes that identify its protocol.
 pub const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(5);

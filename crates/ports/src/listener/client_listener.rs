@@ -20,7 +20,6 @@ use crate::accepting::{Accepted, Acceptor, Opening, prepare_socket};
 use crate::client_queue::{ClientQueue, QueuedWaker};
 use crate::listener::port::BACKLOG;
 use crate::listener::queued_socket::{QueuedPort, QueuedSocket};
-use crate::listener::receive_buffer::ReceiveBuffer;
 use groupcache_memory::working_memory::WorkingMemory;
 
 /// A turn accepts this many connections, and one more for every [`WAITING_PER_ACCEPT`] in the queue.
@@ -151,12 +150,21 @@ impl Acceptor for ClientListener {
             let (stream, address, waited) = self.next_connection().await?;
             self.left_in_turn -= 1;
             self.accepted += 1;
-            let receive_buffer = ReceiveBuffer::of(&stream, &budget);
-            let socket = prepare_socket(stream, budget);
-            let socket = QueuedSocket::new(socket, receive_buffer, Arc::clone(&self.port), waited);
+            if budget.covers_sockets() {
+                bound_receive_buffer(&stream, budget.request_window());
+            }
+            let socket = QueuedSocket::new(prepare_socket(stream, budget), Arc::clone(&self.port), waited);
             let queued = Some(socket.waker());
             Ok(Box::pin(ready(Ok(Accepted { queued, address: Some(address), ..Accepted::new(socket) })))
                 as Opening)
         })
+    }
+}
+
+/// Linux would grow the buffer to megabytes for a fast client, and a request that then waits for memory would fill it.
+/// Its size is fixed at once, because a buffer that shrinks later drops data that the client was invited to send.
+fn bound_receive_buffer(stream: &TcpStream, window_bytes: usize) {
+    if let Err(error) = SockRef::from(stream).set_recv_buffer_size(window_bytes) {
+        tracing::debug!(%error, "a connection's receive buffer could not be limited");
     }
 }

@@ -17,7 +17,6 @@ use tokio::time::Instant;
 use crate::client_queue::pauses::MIN_PAUSE;
 use crate::client_queue::{ClientQueue, QueuedWaker};
 use crate::io::Socket;
-use crate::listener::receive_buffer::ReceiveBuffer;
 
 /// A client that closes its side sooner after a request has not timed out.
 const MIN_TIMEOUT: Duration = Duration::from_millis(20);
@@ -39,7 +38,6 @@ pub(crate) struct QueuedPort {
 
 pub(crate) struct QueuedSocket {
     socket: Box<dyn Socket>,
-    receive_buffer: Option<ReceiveBuffer>,
     port: Arc<QueuedPort>,
     queued: Arc<QueuedWaker>,
     /// The task that is registered with `queued`.
@@ -53,17 +51,11 @@ pub(crate) struct QueuedSocket {
 }
 
 impl QueuedSocket {
-    pub(crate) fn new(
-        socket: Box<dyn Socket>,
-        receive_buffer: Option<ReceiveBuffer>,
-        port: Arc<QueuedPort>,
-        backlog_wait: Duration,
-    ) -> Self {
+    pub(crate) fn new(socket: Box<dyn Socket>, port: Arc<QueuedPort>, backlog_wait: Duration) -> Self {
         let queued = QueuedWaker::new(&port.queue);
         let waker = Waker::from(Arc::clone(&queued));
         QueuedSocket {
             socket,
-            receive_buffer,
             port,
             queued,
             task: Waker::noop().clone(),
@@ -121,9 +113,6 @@ impl AsyncRead for QueuedSocket {
         let queue_wait = this.queued.take_wait();
         let before = buf.filled().len();
         ready!(Pin::new(&mut this.socket).poll_read(&mut Context::from_waker(&this.waker), buf))?;
-        if let Some(receive_buffer) = &mut this.receive_buffer {
-            receive_buffer.note_read(this.socket.tcp(), buf.filled().len() - before);
-        }
         this.check_client(queue_wait);
 
         // After a read that fills its buffer, the end of the input may still be hidden behind the rest.
