@@ -9,6 +9,7 @@ use std::{fs, io};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use futures::future::{BoxFuture, pending, ready};
+use groupcache_cluster::loading::Loading;
 use groupcache_group::group::{Origin, Settings};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::Leases;
@@ -254,7 +255,10 @@ async fn main() -> Result<()> {
     let groups = Arc::new(Groups::new(Arc::new(NoPeers), Leases::standalone()));
     let loader = FnLoader::new("example", |_| async { Ok(Loaded::value(Bytes::from(vec![b'v'; 100]))) });
     let ttl = Some(Duration::from_secs(3_600));
-    groups.configure(vec![(Settings { ttl, ..Settings::new("users", MEMORY_BYTES) }, Arc::new(loader))]);
+    groups.configure(vec![(
+        Settings { ttl, ..Settings::new("users", MEMORY_BYTES) },
+        Loading::ByLoader(Arc::new(loader)),
+    )]);
     groups.adopt(Arc::new(View::alone("a").map_err(|errors| anyhow!("{errors:?}"))?));
     let group = groups.get("users").context("there is no group")?;
     group.get(&Key::new(key(0), 1_024)?, Origin::Client, Instant::now() + Duration::from_secs(60)).await?;

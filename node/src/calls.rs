@@ -39,7 +39,6 @@ pub(crate) mod writes;
 pub mod zone_metrics;
 
 pub use error::CallError;
-pub use new_value::NewValue;
 pub(crate) use new_value::metadata_with;
 
 /// The names of keys, with their hashes.
@@ -232,7 +231,7 @@ impl CallerCalls<'_> {
         let none = "only key-value groups can list their keys, and there is none";
         let mut listed = ListedKeys::new();
         let mut allowed = Err(CallError::Invalid(none.to_owned()));
-        for group in self.calls.groups.all().into_iter().filter(|group| group.is_key_value()) {
+        for group in self.calls.groups.all().iter().filter_map(|group| group.key_value()) {
             let group_name = Arc::clone(&group.settings().name);
             if let Err(denied) = self.allow(Verb::Get, &group_name) {
                 allowed = allowed.or(Err(denied));

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 use groupcache_compression::compressor::{Compressor, Progress};
 use groupcache_compression::now::Now;
 use groupcache_compression::time_spent::{TimeSpent, Work};
-use groupcache_group::compression::{CompressionStatus, caches_of};
 use groupcache_group::groups::Groups;
 use groupcache_process::metrics::Metric;
 use groupcache_sources::loaders::metrics::GROUP;
+use groupcache_store::cache::CompressionStatus;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
@@ -102,7 +102,7 @@ impl Compression {
     /// `None` unless this is a read-through group.
     pub(crate) fn of(&self, name: &str) -> Option<GroupCompression> {
         let group = self.groups.upgrade()?.get(name)?;
-        let (caches, _) = caches_of(&group)?;
+        let caches = group.read_through()?.caches();
         let time = self.times.lock().get(name).cloned().unwrap_or_default();
         Some(GroupCompression { status: caches.compression().status(), time })
     }
@@ -179,13 +179,17 @@ impl Worker {
     }
 
     fn step(&mut self, groups: &Groups, name: Arc<str>) -> Progress {
-        let Some((caches, is_enabled)) = groups.get(&*name).and_then(|group| caches_of(&group)) else {
+        let Some(group) = groups.get(&*name).filter(|group| !group.is_key_value()) else {
             self.compressors.remove(&name);
             return Progress::Idle;
         };
         let compressor = self.compressors.entry(name.clone()).or_default();
         self.times.lock().insert(name, compressor.time_spent().clone());
         let instant = groups.leases().clock().now();
-        compressor.step(&caches, is_enabled, Now { instant, second: groups.leases().second(instant) })
+        compressor.step(
+            &group.caches(),
+            group.settings().compression,
+            Now { instant, second: groups.leases().second(instant) },
+        )
     }
 }

@@ -17,6 +17,7 @@ use groupcache_process::process_metrics::resident_bytes;
 use groupcache_process::readiness::Readiness;
 use groupcache_proto::cluster::{FeedState, LoaderReach, LoaderState};
 use groupcache_proto::inspect as wire;
+use groupcache_read_through::audit_report;
 use groupcache_ring::Member;
 use tokio::time::Instant;
 
@@ -164,7 +165,7 @@ impl Inspector {
         findings.extend(self.program.loaders.finding(&settings.name));
         let bucket = |(time, loads)| wire::LoadTime { micros: micros(time), loads };
         let loader = (!group.is_key_value()).then(|| wire::LoaderStatus {
-            name: match groupcache_group::caller::loader_of(group) {
+            name: match group.caller_loader() {
                 Some(_) => "Caller".to_owned(),
                 None => state.map(|state| state.loader.clone()).unwrap_or_default(),
             },
@@ -173,7 +174,12 @@ impl Inspector {
                 .map(|state| state.failure.clone()),
             findings,
             timeout_ms: millis(self.program.loaders.timeout(&settings.name).unwrap_or(settings.load_timeout)),
-            recent_loads: group.load_times().into_iter().map(bucket).collect(),
+            recent_loads: group
+                .read_through()
+                .into_iter()
+                .flat_map(|group| group.load_times())
+                .map(bucket)
+                .collect(),
         });
         let feed = |FeedState { database, whole, findings }| wire::FeedStatus { database, whole, findings };
         let compression = self.compression.of(&settings.name);
@@ -211,7 +217,7 @@ impl Inspector {
     fn audit_status(&self, group: &Group, stats: &Stats) -> Option<wire::AuditStatus> {
         let mut missed_removes = Vec::new();
         let mut bytes = 0;
-        for MissedRemove { at, key, is_cut, .. } in group.audit_report()?.missed {
+        for MissedRemove { at, key, is_cut, .. } in audit_report(group.read_through()?)?.missed {
             bytes += key.len();
             if bytes > MISSED_KEY_BYTES {
                 break;
@@ -228,7 +234,7 @@ impl Inspector {
     /// The hit ratio curves of those groups that have a loader.
     fn predictions(&self, groups: &[Arc<Group>]) -> Vec<wire::GroupPrediction> {
         let of_group = |group: &Arc<Group>| {
-            let curve = group.prediction()?.recent;
+            let curve = group.read_through()?.prediction().recent;
             let settings = group.settings();
             Some(wire::GroupPrediction {
                 name: settings.name.to_string(),
@@ -266,7 +272,10 @@ impl Inspector {
             waiting: known.waiting as u64,
             missed_remove_age_ms: known.missed_remove.map(|at| self.age_ms(at)),
             next_audit_ms: known.next_audit.map(|at| millis(at.saturating_duration_since(self.calls.now()))),
-            audit_comparisons: group.audit_report().map(|_| group.stats().audit_comparisons),
+            audit_comparisons: group
+                .read_through()
+                .and_then(|group| audit_report(group))
+                .map(|_| group.stats().audit_comparisons),
             not_cached: known.not_cached.map(|reason| wire::NotCached {
                 code: reason.code().to_owned(),
                 message: reason.to_string(),

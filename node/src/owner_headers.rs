@@ -1,6 +1,6 @@
 //! The headers that tell a client over HTTP or gRPC which node to ask for a key next time.
 
-use groupcache_group::group::{Served, Source};
+use groupcache_group::group::{Answer, Source};
 use groupcache_group::groups::Groups;
 use groupcache_group::view::Place;
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -13,7 +13,7 @@ const NODE: HeaderName = HeaderName::from_static("groupcache-node");
 
 /// The headers of the response for a key. They are set only if another node had to be asked: hits stay cheap, and a hot
 /// copy exists to take load off the owner.
-pub(crate) fn of(groups: &Groups, key: &[u8], answer: &Served) -> HeaderMap {
+pub(crate) fn of(groups: &Groups, key: &[u8], answer: &Answer) -> HeaderMap {
     let headers = || {
         // Clients cannot call Go processes.
         let view = groups.view().filter(|view| view.fleet().is_none())?;

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
+use groupcache_cluster::loading::Loading;
 use groupcache_group::clock::Clock;
-use groupcache_group::group::Settings;
-use groupcache_group::loader::{Loader, NoLoader};
 use groupcache_group::peer::Peers;
 use groupcache_group::view::View;
-use groupcache_member::configuration::{AccessPolicy, LoaderSettings, Token, ValidConfiguration};
+use groupcache_member::configuration::{AccessPolicy, Token, ValidConfiguration};
 use groupcache_member::memory::{Memory, MemoryAccount};
 use groupcache_member::peers::PeerClient;
 use groupcache_member::program::{Groups, OwnGroups, Program};
@@ -148,19 +147,13 @@ impl Program for NodeProgram {
             .collect();
         let mut new_loaders = self.loaders.make(&with_loader).into_iter();
         self.loaders.databases().share_between(view.snapshot().members().len());
-        let mut loader_of = |group: &str, settings: &Option<LoaderSettings>| -> Arc<dyn Loader> {
-            let loader = settings.as_ref().and_then(|_| new_loaders.next());
-            loader.map_or_else(
-                || Arc::new(NoLoader) as _,
-                |loader| self.feeds.limit(group, loader, &self.queries),
-            )
-        };
-        let groups = configuration.groups.into_iter();
-        let with_loader = |(group, loader): (Settings, _)| {
-            let loader = loader_of(&group.name, &loader);
-            (group, loader)
-        };
-        groups.map(with_loader).collect()
+        let mut groups = Vec::new();
+        for (group, loader) in configuration.groups {
+            let loading = loader.and_then(|_| new_loaders.next()).unwrap_or(Loading::None);
+            let loading = loading.wrap(|loader| self.feeds.limit(&group.name, loader, &self.queries));
+            groups.push((group, loading));
+        }
+        groups
     }
 
     fn install(&self, configured: Groups, running: &groupcache_group::groups::Groups) {

@@ -49,7 +49,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use groupcache_group::primary::Interpreter;
+use groupcache_key_value::program::Interpreter;
 use groupcache_member::metrics::ConnectionMetrics;
 use groupcache_memory::working_memory::{Charge, Purpose};
 use groupcache_ports::accepting::{Acceptor, Opening};

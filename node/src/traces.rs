@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use axum::body::Body;
 use axum::middleware::Next;
 use axum::response::Response;
-use groupcache_group::group::{Served, Source};
+use groupcache_group::group::{Answer, Source};
 use groupcache_group::trace::{self, Failure, Headers, KeyValue, PARENT, STATE, Span};
 use groupcache_ports::deadlines::is_grpc;
 use http::{HeaderMap, HeaderName, Method, Request, StatusCode};
@@ -70,7 +70,7 @@ pub(crate) fn hit(
     headers: &HeaderMap,
     (since, call): (SystemTime, Call<'_>),
     group: &str,
-    answer: &Served,
+    answer: &Answer,
     status: StatusCode,
 ) {
     let span = begin(headers, call, Some(since));
@@ -115,7 +115,7 @@ pub(crate) fn session_call(headers: &Headers) -> Span {
 }
 
 /// Adds the group of a Get to the current span, and where its answer was found.
-pub(crate) fn note_get(group: &str, answer: Option<&Served>) {
+pub(crate) fn note_get(group: &str, answer: Option<&Answer>) {
     trace::note(|| get_attributes(group, answer));
 }
 
@@ -133,7 +133,7 @@ fn begin(headers: &HeaderMap, call: Call<'_>, since: Option<SystemTime>) -> Span
     span
 }
 
-fn get_attributes(group: &str, answer: Option<&Served>) -> impl Iterator<Item = KeyValue> + use<> {
+fn get_attributes(group: &str, answer: Option<&Answer>) -> impl Iterator<Item = KeyValue> + use<> {
     let source = answer.map(|answer| match answer.source {
         Source::Main => "main",
         Source::Hot => "hot",

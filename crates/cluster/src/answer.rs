@@ -40,18 +40,6 @@ pub struct Answer {
     pub source: Source,
     /// False if the requesting peer must not cache the entry.
     pub keep: bool,
-}
-
-/// An [`Answer`] with the value's metadata: the result of `Group::serve`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Served {
-    /// The entry: a value, or "no such key".
-    pub entry: Entry,
-    /// Where it was found.
-    pub source: Source,
-    /// False if the requesting peer must not cache the entry.
-    pub keep: bool,
     /// What the source says about the entry.
     pub metadata: Metadata,
     /// True if the entry came from a cache, on this node or another.
@@ -60,28 +48,26 @@ pub struct Served {
     pub lacks_getter: bool,
 }
 
-impl Served {
+impl Answer {
     /// An answer with this item. It is a hit unless it comes from the loader.
     #[must_use]
     pub fn new(Item { entry, metadata }: Item, source: Source, keep: bool) -> Self {
-        Served { entry, source, keep, metadata, is_hit: source != Source::Loader, lacks_getter: false }
+        Answer { entry, source, keep, metadata, is_hit: source != Source::Loader, lacks_getter: false }
     }
 
     /// An answer with this item from a cache.
-    #[doc(hidden)]
     #[inline(always)]
     #[must_use]
     pub fn hit(Item { entry, metadata }: Item, source: Source, keep: bool) -> Self {
-        Served { entry, source, keep, metadata, is_hit: true, lacks_getter: false }
+        Answer { entry, source, keep, metadata, is_hit: true, lacks_getter: false }
     }
 
     /// The answer for a key that no caller has loaded. It has expired, so that nobody caches it.
-    #[doc(hidden)]
     #[must_use]
     pub fn without_getter(now: Instant) -> Self {
         let entry =
             Entry { outcome: Outcome::NotFound, loaded: now, expires: Some(now), source_version: None };
-        Served { lacks_getter: true, ..Served::new(entry.into(), Source::Loader, false) }
+        Answer { lacks_getter: true, ..Answer::new(entry.into(), Source::Loader, false) }
     }
 
     /// Bytes of the value and the metadata.
@@ -95,20 +81,6 @@ impl Served {
     #[must_use]
     pub fn into_item(self) -> Item {
         Item { entry: self.entry, metadata: self.metadata }
-    }
-}
-
-/// An answer does not tell whether a peer had the entry cached, so that is no hit.
-impl From<Answer> for Served {
-    fn from(Answer { entry, source, keep }: Answer) -> Self {
-        let is_hit = !matches!(source, Source::Peer | Source::Loader);
-        Served { entry, source, keep, metadata: Metadata::NONE, is_hit, lacks_getter: false }
-    }
-}
-
-impl From<Served> for Answer {
-    fn from(Served { entry, source, keep, .. }: Served) -> Self {
-        Answer { entry, source, keep }
     }
 }
 
@@ -131,37 +103,35 @@ impl GetError {
     pub const LOST: &'static str = "the call failed inside this node";
 
     /// The error for a flight that ended without a result.
-    #[doc(hidden)]
     pub fn lost(group: &str) -> Self {
         LoadError::internal(format!("group {group}: {}; try again", Self::LOST)).into()
     }
 }
 
-/// A [`GetError`] with what the source said: the error of `Group::serve`.
+/// A [`GetError`] with what the source said.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{error}")]
-#[non_exhaustive]
-pub struct ServeError {
+pub struct GetFailure {
     /// Why the Get failed.
     pub error: GetError,
     /// What the source said, to this node or to the owner.
     pub status: SourceStatus,
 }
 
-impl From<GetError> for ServeError {
+impl From<GetError> for GetFailure {
     fn from(error: GetError) -> Self {
-        ServeError { error, status: SourceStatus::default() }
+        GetFailure { error, status: SourceStatus::default() }
     }
 }
 
-impl From<LoadError> for ServeError {
+impl From<LoadError> for GetFailure {
     fn from(error: LoadError) -> Self {
         GetError::Load(error).into()
     }
 }
 
-impl From<SourceError> for ServeError {
+impl From<SourceError> for GetFailure {
     fn from(SourceError { error, status }: SourceError) -> Self {
-        ServeError { error: error.into(), status }
+        GetFailure { error: error.into(), status }
     }
 }

@@ -3,15 +3,15 @@
 use futures::StreamExt;
 use futures::future::{AbortHandle, abortable};
 
-use crate::answer::{ServeError, Served};
+use crate::answer::{Answer, GetFailure};
 use crate::budget::ValueBudget;
 use crate::concurrent::Concurrent;
 
-type GetResult = Result<Served, ServeError>;
+type GetResult = Result<Answer, GetFailure>;
 
 /// The bytes of the value and its metadata in a result.
 pub fn value_bytes(result: &GetResult) -> usize {
-    result.as_ref().map_or(0, Served::bytes)
+    result.as_ref().map_or(0, Answer::bytes)
 }
 
 /// Counts the values of one call against its budget, in the order of their keys.

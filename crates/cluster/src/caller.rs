@@ -9,9 +9,10 @@
 use std::future::ready;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
-use futures::{FutureExt, Stream, StreamExt};
+use futures::{Stream, StreamExt};
 use groupcache_store::metadata::Metadata;
 use groupcache_store::value::Key;
 use parking_lot::Mutex;
@@ -19,9 +20,9 @@ use tokio::time::Instant;
 
 use crate::caller::offers::SharedOffers;
 use crate::loader::{
-    KeyResults, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, ReservedMemory, SourceAnswer,
-    SourceError,
+    KeyResults, LoadError, LoadManyRequest, LoadRequest, LoadResult, Loader, LoaderStatus, ReservedMemory,
 };
+use crate::settings::Settings;
 
 mod attempts;
 mod events;
@@ -97,11 +98,7 @@ impl CallerLoader {
     }
 
     /// Like [`Self::ask`], for a load of this node's group, and with only the results.
-    fn results(
-        &self,
-        keys: Vec<Key>,
-        deadline: Instant,
-    ) -> impl Stream<Item = (usize, Result<SourceAnswer, SourceError>)> + use<> {
+    fn results(&self, keys: Vec<Key>, deadline: Instant) -> impl Stream<Item = (usize, LoadResult)> + use<> {
         let history = self.history.lock().as_ref().and_then(Weak::upgrade);
         let keys = keys.into_iter().map(|key| WantedKey::new(key, history.as_deref())).collect();
         self.ask(keys, deadline).filter_map(|(index, progress)| match progress {
@@ -124,7 +121,7 @@ pub fn no_getter_error() -> LoadError {
     LoadError::Failed { code: NO_GETTER, message: message.into() }
 }
 
-fn answer_of(result: Option<GetterResult>) -> Result<SourceAnswer, SourceError> {
+fn answer_of(result: Option<GetterResult>) -> LoadResult {
     let GetterResult { answer, reservation } = result.ok_or_else(no_getter_error)?;
     let mut answer = answer?;
     // The mutex only makes it `Sync`.
@@ -132,32 +129,16 @@ fn answer_of(result: Option<GetterResult>) -> Result<SourceAnswer, SourceError> 
     Ok(answer)
 }
 
-fn without_metadata(answer: Result<SourceAnswer, SourceError>) -> Result<Loaded, LoadError> {
-    answer.map_err(|failed| failed.error)?.into_loaded()
-}
-
 impl Loader for CallerLoader {
     fn name(&self) -> &str {
         "getter"
     }
 
-    fn as_any(&self) -> Option<&dyn std::any::Any> {
-        Some(self)
+    fn status(&self) -> LoaderStatus {
+        LoaderStatus { max_keys: MAX_KEYS, ..LoaderStatus::default() }
     }
 
-    fn max_keys(&self) -> usize {
-        MAX_KEYS
-    }
-
-    fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, LoadError>> {
-        self.load_with_metadata(request, Metadata::NONE).map(without_metadata).boxed()
-    }
-
-    fn load_with_metadata(
-        &self,
-        request: LoadRequest,
-        _: Metadata,
-    ) -> BoxFuture<'_, Result<SourceAnswer, SourceError>> {
+    fn load(&self, request: LoadRequest, _: Metadata) -> BoxFuture<'_, LoadResult> {
         let mut results = self.results(vec![request.key], request.deadline);
         Box::pin(async move {
             let (_, result) = results.next().await.ok_or_else(no_getter_error)?;
@@ -165,15 +146,17 @@ impl Loader for CallerLoader {
         })
     }
 
-    fn load_each(&self, request: &LoadManyRequest) -> Option<KeyResults<'_>> {
-        Some(self.results(request.keys.clone(), request.deadline).boxed())
+    fn load_many(&self, request: LoadManyRequest) -> KeyResults<'_> {
+        self.results(request.keys, request.deadline).boxed()
     }
 }
 
-/// The [`CallerLoader`] that a loader is, or wraps.
+/// How long a call needs to see the end of the group's slowest load. A call with a getter may wait this long, even
+/// beyond the usual limit for deadlines.
 #[must_use]
-pub fn downcast(loader: &dyn Loader) -> Option<&CallerLoader> {
-    loader.as_any()?.downcast_ref()
+pub fn time_for_load(settings: &Settings) -> Duration {
+    const MARGIN: Duration = Duration::from_secs(1);
+    settings.load_timeout.saturating_add(MARGIN)
 }
 
 #[cfg(test)]

@@ -9,6 +9,8 @@ use groupcache_store::value::{Entry, Key};
 use thiserror::Error;
 use tokio::time::Instant;
 
+use crate::activity::recent::{KeyRates, MAX_KEY_BYTES};
+
 /// Estimated per-second rates for a key on this node, over the last 30 to 60 seconds.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
@@ -27,6 +29,25 @@ pub struct HotKey {
     pub owner: Option<String>,
     /// The length of the value, if it is known here.
     pub value_bytes: Option<usize>,
+}
+
+impl HotKey {
+    /// Adds what `explain` knows of the key to its rates.
+    pub fn of(
+        KeyRates { key, gets, waits, loads }: KeyRates,
+        explain: impl FnOnce(&Key) -> Explanation,
+    ) -> Self {
+        let mut key = Bytes::from(key);
+        let is_cut = key.len() > MAX_KEY_BYTES;
+        let known = Key::new(key.clone(), MAX_KEY_BYTES).ok().map(|key| explain(&key));
+        let owner = known.as_ref().and_then(|known| known.owners.first().cloned());
+        let value_bytes = known.and_then(|known| match known.copy {
+            Some(entry) => entry.value().map(<[u8]>::len),
+            None => known.last_load?.result.ok()?,
+        });
+        key.truncate(MAX_KEY_BYTES);
+        HotKey { key, is_cut, gets, waits, loads, owner, value_bytes }
+    }
 }
 
 /// What this node knows about one key.
@@ -65,7 +86,6 @@ pub struct LastLoad {
     /// The length of the value, `None` for "no such key", or the message of the failure.
     pub result: Result<Option<usize>, Arc<str>>,
     /// When its entry expires, or why it was not cached.
-    #[doc(hidden)]
     pub fate: Result<Option<Instant>, NotCached>,
 }
 
@@ -82,7 +102,7 @@ pub struct FailedRemove {
 }
 
 impl FailedRemove {
-    #[doc(hidden)]
+    /// A failure at this time.
     #[must_use]
     pub fn new(at: Instant, key: Option<Key>, reason: String) -> Self {
         FailedRemove { at, key, reason }
@@ -112,7 +132,7 @@ pub struct MissedRemove {
 }
 
 impl MissedRemove {
-    #[doc(hidden)]
+    /// A finding for a key that is not truncated.
     #[must_use]
     pub fn new(at: Instant, key: Bytes) -> Self {
         MissedRemove { at, key, is_cut: false }

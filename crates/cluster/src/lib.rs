@@ -7,18 +7,17 @@
 //! * [`peer`]: the peer protocol. [`named`]: how it identifies a group. [`handoff`]: its pages of keys.
 //! * [`replica`]: fill locks.
 //! * [`settings`], [`answer`], [`failure`], [`budget`], [`loader`], [`operation`], [`stats`], [`explanation`],
-//!   [`prediction`], [`selector`]: the types in the interface of a group.
+//!   [`prediction`], [`selector`], [`loading`], [`new_value`]: the types in the interface of a group.
 //! * [`caller`]: the loader that asks waiting applications. [`write_deadlines`]: the time limits of a write.
 //! * [`hot`]: which keys get a hot copy. [`expiry`]: TTLs. [`purges`]: purge notifications for client-side caches.
 //! * [`direct`]: what nodes tell the voters so that writes can skip them.
 //! * [`maintenance`]: frees a group's expired entries in the background.
-//! * [`hit`], [`key_list`]: the results and the keys of the fast path. [`activity`]: hot keys and recent loads.
+//! * [`activity`]: hot keys and recent loads.
 //! * [`rules`]: the rules of the invalidation protocol, which `docs/design/invalidation.md` states.
 //! * [`trace`]: OpenTelemetry spans. [`simulation`]: test hooks. [`watch`]: a channel with a fixed order of wake-ups.
 
 pub mod activity;
 pub mod answer;
-#[doc(hidden)]
 pub mod batch;
 pub mod budget;
 pub mod caller;
@@ -30,13 +29,13 @@ pub mod explanation;
 pub mod failure;
 pub mod fencing;
 pub mod handoff;
-pub mod hit;
 pub mod hot;
-pub mod key_list;
 pub mod leases;
 pub mod loader;
+pub mod loading;
 pub mod maintenance;
 pub mod named;
+pub mod new_value;
 pub mod operation;
 pub mod peer;
 pub mod prediction;

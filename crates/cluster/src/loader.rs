@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::TryFutureExt;
 use futures::future::BoxFuture;
-use futures::stream::BoxStream;
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt, StreamExt, TryFutureExt};
 use groupcache_store::metadata::Metadata;
 use groupcache_store::value::{Key, KeyError, Outcome};
 use thiserror::Error;
@@ -20,137 +20,91 @@ pub trait Loader: Send + Sync + 'static {
     /// The loader's name, for errors and metrics.
     fn name(&self) -> &str;
 
-    /// False if there is no source, which makes the group a key-value group: it holds only values that are Set or
-    /// filled. See [`NoLoader`].
-    fn knows_values(&self) -> bool {
-        true
+    /// What the source can take right now.
+    fn status(&self) -> LoaderStatus {
+        LoaderStatus::default()
     }
 
-    /// Lets this project's crates recognize their own loaders. A wrapper passes the call on.
-    #[doc(hidden)]
-    fn as_any(&self) -> Option<&dyn std::any::Any> {
-        None
-    }
-
-    /// How many loads the source takes at once right now; 0 while it fails. A wrapper passes the call on.
-    #[doc(hidden)]
-    fn capacity(&self) -> usize {
-        usize::MAX
-    }
-
-    /// True while a change feed of the source is not caught up, so that invalidations arrive late.
-    #[doc(hidden)]
-    fn has_late_feed(&self) -> bool {
-        false
-    }
-
-    /// Admission control: waits until the load may be sent. Until then the load is cancelled with its last waiter,
-    /// without reaching the source. Only loaders that limit their concurrency need to implement this. The future is
-    /// dropped when no Get waits any more: by `request.deadline`, unless a Get with a later deadline joins.
-    fn admit<'a>(&'a self, request: &'a LoadRequest) -> BoxFuture<'a, Result<Admission, LoadError>> {
-        let _ = request;
+    /// Admission control: waits until the load of `key`, or of a batch that begins with it, may be sent. Only loaders
+    /// that limit their concurrency implement this.
+    ///
+    /// The future is polled again when a Get joins the load, and dropped when the last one leaves.
+    fn admit<'a>(
+        &'a self,
+        _key: &'a Key,
+        _deadline: LatestDeadline<'a>,
+        _waiters: WaiterCount<'a>,
+    ) -> BoxFuture<'a, Result<Admission, LoadError>> {
         Box::pin(std::future::ready(Ok(Admission::free())))
     }
 
-    /// Like [`Loader::admit`], for a queue that rejects loads that would end too late. The group calls this
-    /// method instead, which calls `admit` by default.
-    fn admit_by_deadline<'a>(
-        &'a self,
-        request: &'a LoadRequest,
-        deadline: LatestDeadline<'a>,
-    ) -> BoxFuture<'a, Result<Admission, LoadError>> {
-        let _ = deadline;
-        self.admit(request)
-    }
-
-    /// Like [`Loader::admit_by_deadline`], which it calls by default, for a queue that prefers popular keys. The future
-    /// is polled again when a Get joins the load.
-    #[doc(hidden)]
-    fn admit_by_demand<'a>(
-        &'a self,
-        request: &'a LoadRequest,
-        deadline: LatestDeadline<'a>,
-        waiters: WaiterCount<'a>,
-    ) -> BoxFuture<'a, Result<Admission, LoadError>> {
-        let _ = waiters;
-        self.admit_by_deadline(request, deadline)
-    }
-
     /// Loads a key from the source. The future is dropped at `request.deadline`.
-    fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, LoadError>>;
-
-    /// The maximum number of keys per call of [`Loader::load_many`]; 1 if the loader does not support batching.
-    fn max_keys(&self) -> usize {
-        1
-    }
-
-    /// Loads several keys in one call, and returns one result per key, in order. An error for the whole call applies to
-    /// all keys. The future is dropped at `request.deadline`. [`Loader::admit`] is called once for the batch.
-    fn load_many(
-        &self,
-        request: LoadManyRequest,
-    ) -> BoxFuture<'_, Result<Vec<Result<Loaded, LoadError>>, LoadError>> {
-        let message = format!(
-            "loader {} loads one key per call, but was asked for {} in group {}; do not exceed max_keys",
-            self.name(),
-            request.keys.len(),
-            request.group
-        );
-        Box::pin(std::future::ready(Err(LoadError::Failed { code: UNIMPLEMENTED, message: message.into() })))
-    }
-
-    /// Like [`Loader::load`], for a source that has metadata, validators or answers other than values. The group calls
-    /// only this method, which calls `load` by default.
     ///
     /// If the group has a value with validators, `cached` is its metadata, and the loader may answer
     /// [`SourceAnswer::not_modified`]. Otherwise `cached` is empty.
-    fn load_with_metadata(
-        &self,
-        request: LoadRequest,
-        cached: Metadata,
-    ) -> BoxFuture<'_, Result<SourceAnswer, SourceError>> {
-        let _ = cached;
-        Box::pin(self.load(request).ok_into().err_into())
-    }
+    fn load(&self, request: LoadRequest, cached: Metadata) -> BoxFuture<'_, LoadResult>;
 
-    /// Relates to [`Loader::load_many`] as [`Loader::load_with_metadata`] does to `load`. Batches are unconditional.
-    fn load_many_with_metadata(
-        &self,
-        request: LoadManyRequest,
-    ) -> BoxFuture<'_, Result<Vec<Result<SourceAnswer, SourceError>>, SourceError>> {
-        Box::pin(async move {
-            let results = self.load_many(request).await?.into_iter();
-            Ok(results.map(|result| Ok(result?.into())).collect())
-        })
-    }
-
-    /// Replaces [`Loader::load_many_with_metadata`] for a loader whose results arrive one by one. A wrapper passes the
-    /// call on.
-    #[doc(hidden)]
-    fn load_each(&self, request: &LoadManyRequest) -> Option<KeyResults<'_>> {
-        let _ = request;
-        None
+    /// Loads several keys unconditionally; by default, one after the other. The stream is dropped at
+    /// `request.deadline`. For a source that answers all keys at once, see [`all_at_once`].
+    fn load_many(&self, LoadManyRequest { group, keys, deadline }: LoadManyRequest) -> KeyResults<'_> {
+        let load = move |key| self.load(LoadRequest { group: group.clone(), key, deadline }, Metadata::NONE);
+        stream::iter(keys).then(load).enumerate().boxed()
     }
 }
 
-/// One result for each key of a batch, with the key's position, in any order.
-#[doc(hidden)]
-pub type KeyResults<'a> = BoxStream<'a, (usize, Result<SourceAnswer, SourceError>)>;
+/// What a source can take right now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LoaderStatus {
+    /// The maximum number of keys per call of [`Loader::load_many`]; 1 if the source has no such call.
+    pub max_keys: usize,
+    /// How many loads it takes at once; 0 while it fails.
+    pub capacity: usize,
+    /// True while one of its change feeds is not caught up, so that invalidations arrive late.
+    pub has_late_feed: bool,
+}
 
-/// The gRPC status code UNIMPLEMENTED.
-const UNIMPLEMENTED: i32 = 12;
+impl Default for LoaderStatus {
+    fn default() -> Self {
+        LoaderStatus { max_keys: 1, capacity: usize::MAX, has_late_feed: false }
+    }
+}
+
+/// The result of loading one key.
+pub type LoadResult = Result<SourceAnswer, SourceError>;
+
+/// One result for each key of a batch, with the key's position, in any order.
+pub type KeyResults<'a> = BoxStream<'a, (usize, LoadResult)>;
+
+/// The results of a call that answers all of its `keys` together and in order. If it fails, each key does.
+pub fn all_at_once<'a>(
+    loader: &'a str,
+    keys: usize,
+    call: impl Future<Output = Result<Vec<LoadResult>, SourceError>> + Send + 'a,
+) -> KeyResults<'a> {
+    let checked = call.map(move |results| match results {
+        Ok(results) if results.len() == keys => results,
+        Ok(results) => {
+            let count = results.len();
+            let message = format!(
+                "{loader}: {count} results for {keys} keys in one call; the loader must return one result per key"
+            );
+            vec![Err(LoadError::internal(message).into()); keys]
+        }
+        Err(error) => vec![Err(error); keys],
+    });
+    checked.map(stream::iter).flatten_stream().enumerate().boxed()
+}
 
 /// Returns the latest deadline of the Gets that wait for a load. It moves later when other Gets join.
 pub type LatestDeadline<'a> = &'a (dyn Fn() -> Instant + Sync);
 
 /// Returns how many Gets wait for a load; for a batch, the most that wait for one of its keys.
-#[doc(hidden)]
 pub type WaiterCount<'a> = &'a (dyn Fn() -> usize + Sync);
 
 /// A permit to send a load, held until the load ends.
 pub struct Admission {
     _place: Option<Box<dyn Send>>,
-    #[doc(hidden)]
+    /// See [`Admission::with_extra_time`].
     pub extra_time: Duration,
 }
 
@@ -197,7 +151,7 @@ pub struct LoadRequest {
 pub struct LoadManyRequest {
     /// The group's name.
     pub group: Arc<str>,
-    /// The keys: at most [`Loader::max_keys`], without duplicates.
+    /// The keys: at most [`LoaderStatus::max_keys`], without duplicates.
     pub keys: Vec<Key>,
     /// When the whole call times out.
     pub deadline: Instant,
@@ -252,35 +206,15 @@ pub enum LoadError {
 
 impl LoadError {
     /// A bug in this process or in the loader: the gRPC status INTERNAL.
-    #[doc(hidden)]
     pub fn internal(message: String) -> Self {
         const INTERNAL: i32 = 13;
         LoadError::Failed { code: INTERNAL, message: message.into() }
     }
 
     /// An invalid key, which never reaches the loader: the gRPC status INVALID_ARGUMENT.
-    #[doc(hidden)]
     pub fn invalid_key(error: KeyError) -> Self {
         const INVALID_ARGUMENT: i32 = 3;
         LoadError::Failed { code: INVALID_ARGUMENT, message: error.to_string().into() }
-    }
-}
-
-/// The placeholder loader of key-value groups, which hold only values that are Set or filled.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct NoLoader;
-
-impl Loader for NoLoader {
-    fn name(&self) -> &str {
-        "none"
-    }
-
-    fn knows_values(&self) -> bool {
-        false
-    }
-
-    fn load(&self, _: LoadRequest) -> BoxFuture<'_, Result<Loaded, LoadError>> {
-        Box::pin(std::future::ready(Ok(Loaded::not_found())))
     }
 }
 
@@ -316,8 +250,8 @@ where
         &self.name
     }
 
-    fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, LoadError>> {
-        Box::pin((self.load)(request))
+    fn load(&self, request: LoadRequest, _: Metadata) -> BoxFuture<'_, LoadResult> {
+        Box::pin((self.load)(request).ok_into().err_into())
     }
 }
 
@@ -326,18 +260,15 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_loader_without_batching_rejects_several_keys() {
-        let one = FnLoader::new("one", |_: LoadRequest| async { Ok(Loaded::not_found()) });
-        assert_eq!(one.max_keys(), 1);
+    async fn a_loader_without_batching_answers_several_keys_singly() {
+        let echo =
+            FnLoader::new(
+                "echo",
+                |request: LoadRequest| async move { Ok(Loaded::value(request.key.to_bytes())) },
+            );
         let keys = vec![Key::new("a", 10).unwrap(), Key::new("b", 10).unwrap()];
         let request = LoadManyRequest { group: "users".into(), keys, deadline: Instant::now() };
-        let Err(LoadError::Failed { code, message }) = one.load_many(request).await else {
-            panic!("it answered");
-        };
-        assert_eq!(code, UNIMPLEMENTED);
-        assert!(
-            message.contains("loader one loads one key per call, but was asked for 2 in group users"),
-            "{message}"
-        );
+        let results: Vec<_> = echo.load_many(request).collect().await;
+        assert_eq!(results, [(0, Ok(Loaded::value("a").into())), (1, Ok(Loaded::value("b").into()))]);
     }
 }

@@ -1,6 +1,6 @@
 //! The semantics of atomic operations, shared by gRPC, HTTP, Redis and the embedded library.
 //!
-//! [`Operation::decide`] is pure. `Group::update` calls it with the current entry, and
+//! [`Operation::decide`] is pure. A key-value group calls it with the current entry, and
 //! ensures that no other write to the key intervenes.
 
 use std::time::Duration;

@@ -14,7 +14,7 @@ use groupcache_store::value::Entry;
 use thiserror::Error;
 use tokio::time::{Instant, timeout_at};
 
-use crate::answer::Served;
+use crate::answer;
 use crate::caller::{TokenError, TokenRequest};
 use crate::handoff::{Page, PageRequest};
 use crate::named::GroupName;
@@ -75,7 +75,7 @@ requests! {
     FetchMany(FetchManyRequest) -> Vec<FetchOutcome>, "fetch_many";
     /// The hits among several keys, in their order. The receiver answers at once and loads nothing. There are fewer
     /// answers than keys if their values exceed the limit, or if the receiver cannot serve them now.
-    FetchCached(FetchCachedRequest) -> Vec<Option<Served>>, "fetch_cached";
+    FetchCached(FetchCachedRequest) -> Vec<Option<answer::Answer>>, "fetch_cached";
     /// Drops keys and opens their windows.
     Purge(PurgeRequest) -> PurgeAck, "purge";
     /// Asks whether clients still have copies of what a Remove has purged (N4). It changes nothing.

@@ -44,7 +44,6 @@ impl Curve {
     }
 
     /// Updates an exponentially weighted sum: ages it by `half_lives`, and adds what is `new`.
-    #[doc(hidden)]
     pub fn decay_and_add(&mut self, half_lives: f64, new: &Curve) {
         let weight = (-half_lives).exp2();
         self.gets = self.gets * weight + new.gets;

@@ -16,70 +16,6 @@ use crate::simulation::random_state;
 /// The hot cache's share of the memory in a full Replicated group, where every node keeps copies of most keys.
 const REPLICATED_HOT_PERCENT: u32 = 50;
 
-/// How a group evicts, lends and places its copies. Unlike [`Settings`], this type can get more fields.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Policies {
-    /// What a key-value group does when it is full. Read-through groups always evict.
-    pub eviction: Eviction,
-    /// Whether a read-through group lends values to near caches. Key-value groups never do.
-    pub near_cache: NearCache,
-    /// Whether an Owned read-through group keeps a copy of each key in every zone that reads it.
-    pub zone_copies: bool,
-    /// Whether every Remove and Set of a read-through group goes to all nodes, not only to the key's replicas.
-    pub always_broadcast: bool,
-    /// Whether a node compresses the values of a read-through group. The embedded library never does.
-    pub compression: bool,
-    /// The percentage of a read-through group's entries that are compared with the source, to find missed Removes.
-    /// Entries without a TTL never are.
-    pub audit_percent: u32,
-}
-
-impl Policies {
-    /// The policies of a group in a `CacheCluster`.
-    #[must_use]
-    pub fn of(group: &Group) -> Self {
-        Policies {
-            eviction: group.eviction.unwrap_or_default(),
-            near_cache: group.near_cache.unwrap_or_default(),
-            zone_copies: group.has_zone_copies(),
-            always_broadcast: false,
-            compression: group.compresses(),
-            audit_percent: group.audit_percent.unwrap_or_default().unsigned_abs(),
-        }
-    }
-
-    /// Sets [`Policies::eviction`].
-    #[must_use]
-    pub fn with_eviction(self, eviction: Eviction) -> Self {
-        Policies { eviction, ..self }
-    }
-
-    /// Sets [`Policies::near_cache`].
-    #[must_use]
-    pub fn with_near_cache(self, near_cache: NearCache) -> Self {
-        Policies { near_cache, ..self }
-    }
-
-    /// Sets [`Policies::zone_copies`].
-    #[must_use]
-    pub fn with_zone_copies(self, zone_copies: bool) -> Self {
-        Policies { zone_copies, ..self }
-    }
-
-    /// Sets [`Policies::audit_percent`].
-    #[must_use]
-    pub fn with_audit_percent(self, audit_percent: u32) -> Self {
-        Policies { audit_percent, ..self }
-    }
-
-    /// Sets [`Policies::always_broadcast`].
-    #[must_use]
-    pub fn with_always_broadcast(self, always_broadcast: bool) -> Self {
-        Policies { always_broadcast, ..self }
-    }
-}
-
 /// The settings of a group. Sizes are in bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
@@ -125,6 +61,19 @@ pub struct Settings {
     pub purge_timeout: Duration,
     /// What a node does while it has no read lease.
     pub on_quorum_loss: QuorumLoss,
+    /// What a key-value group does when it is full. Read-through groups always evict.
+    pub eviction: Eviction,
+    /// Whether a read-through group lends values to the near caches of a node's clients.
+    pub near_cache: NearCache,
+    /// Whether an Owned read-through group keeps a copy of each key in every zone that reads it.
+    pub zone_copies: bool,
+    /// Whether a Remove or Set of a read-through group may go only to the key's replicas, instead of all nodes.
+    pub direct_writes: bool,
+    /// Whether a node compresses the values of a read-through group. The embedded library never does.
+    pub compression: bool,
+    /// The percentage of a read-through group's entries that are compared with the source, to find missed Removes.
+    /// Entries without a TTL never are.
+    pub audit_percent: u32,
 }
 
 impl Settings {
@@ -153,6 +102,12 @@ impl Settings {
             load_timeout: Duration::from_secs(5),
             purge_timeout: Duration::from_secs(1),
             on_quorum_loss: QuorumLoss::default(),
+            eviction: Eviction::default(),
+            near_cache: NearCache::default(),
+            zone_copies: false,
+            direct_writes: true,
+            compression: false,
+            audit_percent: 0,
         }
     }
 
@@ -177,6 +132,11 @@ impl Settings {
             max_key_bytes: usize::try_from(group.max_key_bytes).unwrap_or_default(),
             max_value_bytes: usize::try_from(bytes(&group.max_value_bytes)).unwrap_or_default(),
             on_quorum_loss: group.on_quorum_loss,
+            eviction: group.eviction.unwrap_or_default(),
+            near_cache: group.near_cache.unwrap_or_default(),
+            zone_copies: group.has_zone_copies(),
+            compression: group.compresses(),
+            audit_percent: group.audit_percent.unwrap_or_default().unsigned_abs(),
             ..Settings::new(&group.name, group.required_bytes())
         }
     }
@@ -195,19 +155,19 @@ impl Settings {
     }
 
     /// Bytes of the largest key and value together.
-    #[doc(hidden)]
+    #[must_use]
     pub fn largest_entry(&self) -> usize {
         self.max_key_bytes.saturating_add(self.max_value_bytes)
     }
 
     /// True if every node keeps copies of whatever it is asked for.
-    #[doc(hidden)]
+    #[must_use]
     pub fn is_replicated(&self) -> bool {
         self.mode == Mode::Replicated
     }
 
     /// Creates empty caches.
-    #[doc(hidden)]
+    #[must_use]
     pub fn new_caches(&self, is_key_value: bool) -> Caches {
         let caches = Caches::new(self.limits(is_key_value), random_state);
         if !is_key_value {
@@ -220,7 +180,7 @@ impl Settings {
     }
 
     /// The limits of the caches.
-    #[doc(hidden)]
+    #[must_use]
     pub fn limits(&self, is_key_value: bool) -> Limits {
         let hot_percent = match self.mode {
             // Every entry is in main.

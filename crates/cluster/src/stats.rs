@@ -16,7 +16,6 @@ macro_rules! counters {
     ($($count:ident => $field:ident $(, $name:literal)?: $help:literal;)*) => {
         /// A counted event.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        #[doc(hidden)]
         pub enum Count {
             /// A client's Get that missed the fast path.
             Misses,
@@ -168,6 +167,18 @@ pub struct Sizes {
 }
 
 impl Sizes {
+    /// The entries and bytes of these caches.
+    #[must_use]
+    pub fn of(Caches { main, hot, .. }: &Caches) -> Self {
+        Sizes {
+            main_entries: main.entries(),
+            main_bytes: main.bytes(),
+            hot_entries: hot.entries(),
+            hot_bytes: hot.bytes(),
+            ..Sizes::default()
+        }
+    }
+
     /// Bytes charged to both caches.
     #[must_use]
     pub fn bytes(&self) -> u64 {
@@ -324,7 +335,6 @@ const MAX_SETS: usize = 64;
 /// The counters of a group. Most threads have their own set, so counting a hit needs neither an atomic
 /// read-modify-write nor a cache line that other cores write.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Counters {
     per_thread: Box<[CounterSet]>,
     shared: CounterSet,
@@ -415,7 +425,6 @@ impl Counters {
 }
 
 /// Keeps a group's counts of evictions and expirations when its caches are replaced.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct FreedEntries {
     evictions: AtomicU64,
@@ -438,7 +447,6 @@ impl FreedEntries {
 }
 
 /// A Get that missed the fast path, until it ends. If it is dropped without a result, it counts as abandoned.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct GetInProgress<'a> {
     counters: &'a Counters,

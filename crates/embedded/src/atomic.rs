@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use groupcache_group::group::Expiry;
 use groupcache_group::operation::{Action, Condition, ETag, Operation};
-use groupcache_group::primary::{self, Applied, Returning};
+use groupcache_key_value::results::{Applied, Former, Returning};
 
 use crate::error::{Error, UpdateError};
 use crate::format::{Format, Json};
@@ -88,8 +88,8 @@ impl<T, F: Format<T>> Group<T, F> {
     }
 
     async fn replace(&self, key: &str, action: Action) -> Result<Option<T>, UpdateError> {
-        let (group, key) = self.group_and_key(key)?;
-        let former = group.apply(key, action.into(), None, self.deadline()).await??.former;
+        let former =
+            self.run(key, action.into(), Returning::Value).await?.former.and_then(Former::into_value);
         former
             .map(|bytes| self.decode(bytes))
             .transpose()
@@ -97,8 +97,17 @@ impl<T, F: Format<T>> Group<T, F> {
     }
 
     async fn apply(&self, key: &str, operation: Operation) -> Result<Applied, UpdateError> {
+        self.run(key, operation, Returning::ETag).await
+    }
+
+    async fn run(
+        &self,
+        key: &str,
+        operation: Operation,
+        returning: Returning,
+    ) -> Result<Applied, UpdateError> {
         let (group, key) = self.group_and_key(key)?;
-        Ok(primary::apply(&group, key, operation, None, Returning::ETag, self.deadline()).await??)
+        Ok(group.for_updates()?.apply(&key, operation, None, returning, self.deadline().into()).await??)
     }
 }
 

@@ -28,7 +28,7 @@ use crate::definition::{Definition, Expiring, Load};
 use crate::error::Error;
 use crate::format::Json;
 use crate::group::Group;
-use crate::group_list::{GroupList, ListedGroup, RunningGroups};
+use crate::group_list::{GroupList, RunningGroups};
 pub use crate::running::Running;
 
 /// The default port for discovery and peer-to-peer calls.
@@ -113,8 +113,8 @@ impl Cache {
     /// partitioned key-value groups.
     pub fn add_group<T, F>(&mut self, definition: Definition<T, F>) -> Group<T, F> {
         let group = Group::new(&definition, Arc::clone(&self.running_groups));
-        let Definition { settings, policies, loader, .. } = definition;
-        self.list.push(ListedGroup { settings, policies, loader });
+        let Definition { settings, loading, .. } = definition;
+        self.list.push((settings, loading));
         group
     }
 

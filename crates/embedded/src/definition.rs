@@ -8,9 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use groupcache_group::group::{Eviction, Policies, Settings};
+use groupcache_cluster::loading::Loading;
+use groupcache_group::group::{Eviction, Settings};
 use groupcache_group::loader::{
-    LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, NoLoader, SourceAnswer, SourceError,
+    KeyResults, LoadError, LoadManyRequest, LoadRequest, LoadResult, Loaded, Loader, LoaderStatus,
+    SourceAnswer, SourceError, all_at_once,
 };
 use groupcache_group::metadata::Metadata;
 use groupcache_group::value::Key;
@@ -68,7 +70,7 @@ impl<T> Tagged<T> {
         Tagged { value, tags: Vec::new() }
     }
 
-    fn encode<F: Format<T>>(self, group: &str) -> Result<SourceAnswer, SourceError> {
+    fn encode<F: Format<T>>(self, group: &str) -> LoadResult {
         let mut metadata = Metadata::NONE;
         metadata.set_source_tags(self.tags);
         Ok(SourceAnswer::new(to_loaded::<T, F>(group, Ok::<_, Infallible>(self.value))?, metadata))
@@ -101,8 +103,7 @@ pub struct LoadMany {
 /// Pass it to [`Cache::add_group`](crate::Cache::add_group) or [`Running::add_group`](crate::Running::add_group).
 pub struct Definition<T, F = Json> {
     pub(crate) settings: Settings,
-    pub(crate) loader: Arc<dyn Loader>,
-    pub(crate) policies: Policies,
+    pub(crate) loading: Loading,
     values: PhantomData<fn() -> (T, F)>,
 }
 
@@ -117,20 +118,20 @@ impl<T, F> Definition<T, F> {
     /// fails with an error for which [`Error::is_full`](crate::Error::is_full) is true.
     #[must_use]
     pub fn eviction(self, eviction: Eviction) -> Self {
-        Definition { policies: self.policies.with_eviction(eviction), ..self }
+        Definition { settings: Settings { eviction, ..self.settings }, ..self }
     }
 
     /// Sets whether a Remove or Set goes only to the instances that may have its key, as it does by default while the
     /// membership is stable. It has no effect on a key-value group.
     #[must_use]
     pub fn direct_writes(self, is_enabled: bool) -> Self {
-        Definition { policies: self.policies.with_always_broadcast(!is_enabled), ..self }
+        Definition { settings: Settings { direct_writes: is_enabled, ..self.settings }, ..self }
     }
 
     /// Sets whether an Owned read-through group keeps a copy of each key in every zone that reads it.
     #[must_use]
     pub fn zone_copies(self, is_enabled: bool) -> Self {
-        Definition { policies: self.policies.with_zone_copies(is_enabled), ..self }
+        Definition { settings: Settings { zone_copies: is_enabled, ..self.settings }, ..self }
     }
 
     /// Defines a key-value group, which stores what the application writes and supports atomic operations.
@@ -138,12 +139,7 @@ impl<T, F> Definition<T, F> {
     /// With [`Mode::Replicated`](crate::Mode::Replicated), every instance holds all entries. Otherwise, each entry is
     /// stored on [`Settings::copies`] instances.
     pub fn without_loader(settings: Settings, _format: F) -> Self {
-        Definition {
-            settings,
-            loader: Arc::new(NoLoader),
-            policies: Policies::default(),
-            values: PhantomData,
-        }
+        Definition { settings, loading: Loading::None, values: PhantomData }
     }
 }
 
@@ -177,7 +173,7 @@ impl<T, F: Format<T>> Definition<T, F> {
             }
         };
         let loader = Arc::new(EncodingLoader { name: Arc::clone(&settings.name), max_keys: 1, load });
-        Definition { settings, loader, policies: Policies::default(), values: PhantomData }
+        Definition { settings, loading: Loading::ByLoader(loader), values: PhantomData }
     }
 
     /// Defines a read-through group with a batch loader.
@@ -217,12 +213,12 @@ impl<T, F: Format<T>> Definition<T, F> {
             }
         };
         let loader = Arc::new(EncodingLoader { name: Arc::clone(&settings.name), max_keys: MAX_KEYS, load });
-        Definition { settings, loader, policies: Policies::default(), values: PhantomData }
+        Definition { settings, loading: Loading::ByLoader(loader), values: PhantomData }
     }
 }
 
 /// One result per key, in request order.
-type Answers = Result<Vec<Result<SourceAnswer, SourceError>>, SourceError>;
+type Answers = Result<Vec<LoadResult>, SourceError>;
 
 /// Calls the application's loader with 1 to `max_keys` keys.
 struct EncodingLoader<L> {
@@ -240,26 +236,21 @@ where
         &self.name
     }
 
-    fn max_keys(&self) -> usize {
-        self.max_keys
+    fn status(&self) -> LoaderStatus {
+        LoaderStatus { max_keys: self.max_keys, ..LoaderStatus::default() }
     }
 
-    fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, LoadError>> {
-        let loading = self.load_with_metadata(request, Metadata::NONE);
-        Box::pin(async { loading.await.map_err(|failed| failed.error)?.into_loaded() })
-    }
-
-    fn load_with_metadata(
+    fn load(
         &self,
         LoadRequest { group, key, deadline }: LoadRequest,
         _: Metadata,
-    ) -> BoxFuture<'_, Result<SourceAnswer, SourceError>> {
+    ) -> BoxFuture<'_, LoadResult> {
         let loading = (self.load)(LoadManyRequest { group, keys: vec![key], deadline });
         Box::pin(async { loading.await?.remove(0) })
     }
 
-    fn load_many_with_metadata(&self, request: LoadManyRequest) -> BoxFuture<'_, Answers> {
-        Box::pin((self.load)(request))
+    fn load_many(&self, request: LoadManyRequest) -> KeyResults<'_> {
+        all_at_once(&self.name, request.keys.len(), (self.load)(request))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Error types.
 
-use groupcache_group::group::{self, GetError, RemoveError, SetError};
+use groupcache_group::group::{self, GetError, GetFailure, RemoveError, SetError};
 use groupcache_group::operation::AddError;
 use groupcache_group::selector::RemoveMatchingError;
 use groupcache_group::tags::TagError;
@@ -39,6 +39,12 @@ pub enum Error {
         /// The underlying error. For formats other than JSON, it carries only the message.
         cause: serde_json::Error,
     },
+}
+
+impl From<GetFailure> for Error {
+    fn from(failure: GetFailure) -> Self {
+        Error::Get(failure.error)
+    }
 }
 
 impl Error {

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use groupcache_group::group::{Answer, GetError, Origin};
+use groupcache_cluster::new_value::NewValue;
+use groupcache_group::group::{Answer, GetError, GetFailure, Origin};
 use groupcache_group::metadata::Metadata;
 use groupcache_group::named::GroupRef;
 use groupcache_group::operation::ETag;
@@ -67,8 +68,8 @@ impl<T, F> fmt::Debug for Group<T, F> {
 
 impl<T, F> Group<T, F> {
     pub(crate) fn new(definition: &Definition<T, F>, running_groups: RunningGroups) -> Self {
-        let Definition { settings, loader, .. } = definition;
-        let reloads = loader.knows_values().then(|| Arc::new(Reloads::new(Arc::clone(loader))));
+        let Definition { settings, loading, .. } = definition;
+        let reloads = loading.loader().map(|loader| Arc::new(Reloads::new(Arc::clone(loader))));
         let name = Arc::clone(&settings.name);
         Group { name, running_groups, reloads, timeout: DEFAULT_TIMEOUT, values: PhantomData }
     }
@@ -88,7 +89,8 @@ impl<T, F> Group<T, F> {
     /// Returns [`Error::Remove`] if some instances do not acknowledge in time. The error lists them.
     pub async fn remove(&self, key: impl AsRef<str>) -> Result<(), Error> {
         let (group, key) = self.group_and_key(key.as_ref())?;
-        Ok(group.remove(vec![key], None, self.deadline()).await?)
+        group.remove(vec![key], None, self.deadline()).await?;
+        Ok(())
     }
 
     /// Invalidates several keys on every instance, in batches of 1,024.
@@ -135,7 +137,7 @@ impl<T, F> Group<T, F> {
     /// # Errors
     /// Same as [`Group::remove`].
     pub async fn clear(&self) -> Result<(), Error> {
-        Ok(self.group()?.flush(self.deadline()).await?)
+        Ok(self.group()?.flush(None, self.deadline()).await?)
     }
 
     /// Returns the group's counters on this instance, such as hits, loads, errors and evictions.
@@ -220,7 +222,7 @@ impl<T, F: Format<T>> Group<T, F> {
             answers.extend(group.get_many(rest, Origin::Client, deadline, usize::MAX).await);
         }
         // Decoded values are not kept while others load, because they need not be `Send`.
-        let fitting = |answer: &Result<Answer, GetError>| match answer {
+        let fitting = |answer: &Result<Answer, GetFailure>| match answer {
             Ok(answer) => self.value_if_fitting(answer),
             Err(error) => Some(Err(error.clone().into())),
         };
@@ -312,7 +314,11 @@ impl<T, F: Format<T>> Group<T, F> {
     {
         let (group, key) = self.group_and_key(key.as_ref())?;
         let fill = || async { to_loaded::<T, F>(&self.name, fill().await) };
-        self.value(&group.get_or_fill(key, fill, self.deadline()).await?)
+        let answer = match group.key_value() {
+            Some(group) => group.get_or_fill(&key, fill, self.deadline()).await?,
+            None => group.get(key, Origin::Client, self.deadline()).await?,
+        };
+        self.value(&answer)
     }
 
     /// Stores a value and invalidates the old one on every instance.
@@ -355,14 +361,14 @@ impl<T, F: Format<T>> Group<T, F> {
         let mut metadata = Metadata::NONE;
         metadata.set_tags(tags.into_iter().map(Into::<String>::into))?;
         Ok(group
-            .set_with_metadata(key, value, metadata, ttl, None, self.deadline())
+            .set(key, NewValue { value, metadata, ttl, source_version: None }, self.deadline())
             .await
             .map_err(Error::Set)?)
     }
 
     async fn store_bytes(&self, key: &str, value: Bytes, ttl: Option<Duration>) -> Result<(), Error> {
         let (group, key) = self.group_and_key(key)?;
-        Ok(group.set(key, value, ttl, None, self.deadline()).await?)
+        Ok(group.set(key, NewValue { ttl, ..value.into() }, self.deadline()).await?)
     }
 
     fn value(&self, answer: &Answer) -> Result<Option<T>, Error> {

@@ -3,9 +3,9 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use groupcache_group::group::{Policies, Settings};
+use groupcache_cluster::loading::Loading;
+use groupcache_group::group::Settings;
 use groupcache_group::groups::Groups;
-use groupcache_group::loader::Loader;
 use groupcache_group::view::View;
 use groupcache_member::configuration::ValidConfiguration;
 use groupcache_member::program::{self, Program};
@@ -15,11 +15,7 @@ use parking_lot::Mutex;
 pub(crate) type RunningGroups = Arc<OnceLock<Arc<Groups>>>;
 
 /// A group's definition, without its types.
-pub(crate) struct ListedGroup {
-    pub(crate) settings: Settings,
-    pub(crate) policies: Policies,
-    pub(crate) loader: Arc<dyn Loader>,
-}
+pub(crate) type ListedGroup = (Settings, Loading);
 
 /// The group definitions. They are applied while holding the lock, so that a concurrent membership change cannot
 /// restore an older list.
@@ -28,7 +24,7 @@ pub(crate) struct GroupList(Mutex<Vec<ListedGroup>>);
 
 impl fmt::Debug for GroupList {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.0.lock().iter().map(|group| &group.settings.name)).finish()
+        f.debug_list().entries(self.0.lock().iter().map(|(settings, _)| &settings.name)).finish()
     }
 }
 
@@ -42,8 +38,7 @@ impl GroupList {
     pub(crate) fn change<R>(&self, running: &Groups, change: impl FnOnce(&mut Vec<ListedGroup>) -> R) -> R {
         let mut list = self.0.lock();
         let result = change(&mut list);
-        running.set_policies(list.iter().map(|group| (group.settings.name.clone(), group.policies)));
-        running.configure(list.iter().map(|group| (group.settings.clone(), group.loader.clone())).collect());
+        running.configure(list.clone());
         result
     }
 }

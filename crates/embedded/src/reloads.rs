@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use groupcache_group::group::{GetError, Group};
 use groupcache_group::loader::{LoadRequest, Loader};
+use groupcache_group::metadata::Metadata;
 use groupcache_group::value::{Key, Outcome};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -82,8 +83,11 @@ impl Reloads {
     async fn call_loader(&self, group: &Group, key: Key) -> Result<Outcome, GetError> {
         let settings = group.settings();
         let deadline = Instant::now() + settings.load_timeout;
-        let loading = self.loader.load(LoadRequest { group: Arc::clone(&settings.name), key, deadline });
-        Ok(timeout_at(deadline, loading).await.map_err(|_| GetError::DeadlineExceeded)??.outcome)
+        let loading = self
+            .loader
+            .load(LoadRequest { group: Arc::clone(&settings.name), key, deadline }, Metadata::NONE);
+        let result = timeout_at(deadline, loading).await.map_err(|_| GetError::DeadlineExceeded)?;
+        Ok(result.map_err(|failure| failure.error)?.into_loaded()?.outcome)
     }
 
     fn remove(&self, group: Arc<Group>, key: Key) {

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::definition::Definition;
 use crate::error::Error;
 use crate::group::Group;
-use crate::group_list::{GroupList, ListedGroup};
+use crate::group_list::GroupList;
 
 /// How long [`Running::ready`] waits to join a cluster. Joining takes about 12 s.
 const MAX_JOINING: Duration = Duration::from_secs(30);
@@ -64,7 +64,7 @@ impl Running {
         let deadline = Instant::now() + MAX_JOINING;
         let groups = self.groups.all();
         for group in groups {
-            while let Some(missing) = group.waiting_for() {
+            while let Some(missing) = group.key_value().and_then(|group| group.waiting_for()) {
                 if Instant::now() >= deadline {
                     return Err(Error::NotReady(format!(
                         "group {} is waiting for {missing}",
@@ -93,13 +93,13 @@ impl Running {
     /// Returns [`Error::Start`] if the group's name or one of its aliases is already in use.
     pub fn add_group<T, F>(&self, definition: Definition<T, F>) -> Result<Group<T, F>, Error> {
         let group = Group::new(&definition, Arc::new(Arc::clone(&self.groups).into()));
-        let Definition { settings, policies, loader, .. } = definition;
+        let Definition { settings, loading, .. } = definition;
         self.list.change(&self.groups, |list| {
             let mut names = settings.aliases.iter().map(String::as_str).chain(once(&*settings.name));
             if let Some(name) = names.find(|name| self.groups.get(*name).is_some()) {
                 return Err(Error::Start(anyhow::anyhow!("there is a group with the name {name:?} already")));
             }
-            list.push(ListedGroup { settings, policies, loader });
+            list.push((settings, loading));
             Ok(group)
         })
     }
@@ -109,7 +109,7 @@ impl Running {
     /// Operations on the group's handles then fail with [`Error::NotStarted`].
     pub fn remove_group(&self, name: &str) -> bool {
         self.list.change(&self.groups, |list| {
-            list.extract_if(.., |group| *group.settings.name == *name).count() > 0
+            list.extract_if(.., |(settings, _)| *settings.name == *name).count() > 0
         })
     }
 

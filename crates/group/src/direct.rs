@@ -114,7 +114,7 @@ impl Restrictor {
             DirectWrites::GoProcesses
         } else if leases.direct_timing().is_none() {
             DirectWrites::StaticMembers
-        } else if groups.iter().all(|group| group.replication() == Replication::Everywhere) {
+        } else if groups.iter().all(|group| group.replicas().replication() == Replication::Everywhere) {
             DirectWrites::Disabled
         } else if self.is_tracked() {
             DirectWrites::Tracking
@@ -132,7 +132,7 @@ impl Restrictor {
         let mut state = self.state.lock();
         state.stable = None;
         if let Phase::Dropping(view, _) | Phase::Restricted(view) | Phase::Lifting(view) = &state.phase {
-            group.set_restriction(Some(ReplicaSet {
+            group.replicas().set_restriction(Some(ReplicaSet {
                 placement: None,
                 view: view.clone(),
                 zone_copies: false,
@@ -164,10 +164,10 @@ impl Restrictor {
                 for group in groups {
                     // Until the end, tracking clients miss direct writes. One may have begun since the check above.
                     if self.is_tracked() {
-                        group.flush_listeners();
+                        group.replicas().flush_listeners();
                     }
                     if is_lifted {
-                        group.set_restriction(None);
+                        group.replicas().set_restriction(None);
                     }
                 }
                 // The wait starts when the restriction has ended, so that its grants end before the next one.
@@ -205,7 +205,7 @@ fn wanted_placement(view: &View, groups: &[&Arc<ReadThrough>]) -> Option<Placeme
     }
     let mut lines = Vec::new();
     for group in groups {
-        let replicas = match group.replication() {
+        let replicas = match group.replicas().replication() {
             Replication::Everywhere => continue,
             Replication::Owners => "owners",
             Replication::Zones => "zones",
@@ -225,21 +225,23 @@ fn wanted_placement(view: &View, groups: &[&Arc<ReadThrough>]) -> Option<Placeme
 
 /// A handoff needs the entries that a restriction drops.
 fn may_begin(leases: &Leases, view: &View, groups: &[&Arc<ReadThrough>]) -> bool {
-    leases.serves_now() && view.unsettled().len() == 1 && !groups.iter().any(|group| group.is_in_handoff())
+    leases.serves_now()
+        && view.unsettled().len() == 1
+        && !groups.iter().any(|group| group.handoff().is_running() || group.handoff_source().is_sending())
 }
 
 fn begin(placement: PlacementId, view: &Arc<View>, groups: &[&Arc<ReadThrough>]) -> Phase {
     let mut tasks = JoinSet::new();
     for group in groups {
-        let replication = group.replication();
+        let replication = group.replicas().replication();
         if replication != Replication::Everywhere {
             let zone_copies = replication == Replication::Zones;
-            group.set_restriction(Some(ReplicaSet {
+            group.replicas().set_restriction(Some(ReplicaSet {
                 placement: Some(placement),
                 view: view.clone(),
                 zone_copies,
             }));
-            tasks.spawn(group.drop_foreign_entries());
+            tasks.spawn(group.replicas().drop_foreign_entries());
         }
     }
     Phase::Dropping(view.clone(), tasks)

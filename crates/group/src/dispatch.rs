@@ -1,7 +1,6 @@
 //! Dispatches requests from peers, independently of the transport.
 
 use std::slice;
-use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_cluster::loader::SourceError;
@@ -16,9 +15,10 @@ use groupcache_store::metadata::Item;
 use groupcache_store::value::{Key, Outcome};
 use tokio::time::{Instant, timeout_at};
 
-use crate::group::{GetError, Group, Origin, ServeError, Served, ValueBudget};
+use crate::group::{GetError, GetFailure, Group, Origin, Settings, ValueBudget};
 use crate::groups::Groups;
 use crate::invalidation::answer_purge;
+use groupcache_cluster::answer;
 
 /// How long a peek usually waits for this node's lease after a view change. Shorter than the sender's peek timeout.
 const PEEK_WAIT: Duration = Duration::from_millis(40);
@@ -36,6 +36,7 @@ impl Groups {
     ) -> Result<Reply, PeerError> {
         let Call { group: name, version, deadline, request } = call;
         let group = self.get(&name);
+        let read_through = group.as_deref().and_then(Group::read_through);
         let process = asker.into();
         let asker = process.node;
         // Large futures are boxed, so that a purge does not allocate and move their space.
@@ -60,10 +61,10 @@ impl Groups {
                 Answer::ReleaseLease(())
             }
             Request::Store(StoreRequest { key, entry, generation, is_direct }) => {
-                Answer::Store(match group {
+                Answer::Store(match read_through {
                     Some(group) => {
-                        check_key(&group, &key)?;
-                        let stored = group.kind.store_item(&key, &entry, generation, is_direct);
+                        check_key(&group.settings(), &key)?;
+                        let stored = group.store_item(&key, &entry, generation, is_direct);
                         stored.map_err(|error| PeerError::Refused(error.to_string().into()))?
                     }
                     // A node that does not know the group has nothing cached for it.
@@ -72,14 +73,15 @@ impl Groups {
             }
             Request::Peek(PeekRequest { key }) => {
                 self.wait_for_leases().await;
-                Answer::Peek(group.and_then(|group| group.kind.held_item(key.as_bytes())))
+                Answer::Peek(read_through.and_then(|group| group.handoff_source().held_item(key.as_bytes())))
             }
             Request::PeekMany(PeekManyRequest { keys }) => {
                 self.wait_for_leases().await;
-                let entries =
-                    group.map_or_else(|| Some(vec![None; keys.len()]), |group| group.kind.held_items(&keys));
-                let entries = entries.ok_or_else(no_lease_error)?.into_iter();
-                Answer::PeekMany(entries.map(|entry| entry.filter(has_value)).collect())
+                let entries = match read_through {
+                    Some(group) => group.handoff_source().held_items(&keys).ok_or_else(no_lease_error)?,
+                    None => vec![None; keys.len()],
+                };
+                Answer::PeekMany(entries.into_iter().map(|entry| entry.filter(has_value)).collect())
             }
             Request::Heartbeat(request) => {
                 Answer::Heartbeat(self.answer_heartbeat(process, version, request))
@@ -96,7 +98,11 @@ impl Groups {
 
     /// Handles a [`Request::FetchCached`], which never waits.
     #[must_use]
-    pub fn answer_fetch_cached(&self, name: &GroupName, request: &FetchCachedRequest) -> Vec<Option<Served>> {
+    pub fn answer_fetch_cached(
+        &self,
+        name: &GroupName,
+        request: &FetchCachedRequest,
+    ) -> Vec<Option<answer::Answer>> {
         answer_fetch_cached(self.get(name).as_deref(), request)
     }
 
@@ -133,7 +139,7 @@ async fn answer_key_value(
     request: KeyValueRequest,
     deadline: Instant,
 ) -> Result<KeyValueAnswer, PeerError> {
-    match groups.get(&**name).as_ref().and_then(|group| group.kind.engine()) {
+    match groups.get(&**name).as_ref().and_then(|group| group.key_value()) {
         Some(engine) => engine.answer(asker, name, &request.body, deadline).await,
         None => Ok(KeyValueAnswer::UnknownGroup),
     }
@@ -141,7 +147,7 @@ async fn answer_key_value(
 
 /// Serves a peer's fetch as the key's owner, a failover node or its zone replica.
 async fn answer_fetch(
-    group: &Arc<Group>,
+    group: &Group,
     key: Key,
     options: FetchOptions,
     deadline: Instant,
@@ -152,10 +158,10 @@ async fn answer_fetch(
         return Ok(outcomes.pop().unwrap_or(FetchOutcome::UnknownGroup));
     }
     check_and_mark(group, &key, options)?;
-    let get = group.serve(key, Origin::Peer, deadline);
+    let get = group.get(key, Origin::Peer, deadline);
     match timeout_at(deadline, get).await.unwrap_or(Err(GetError::DeadlineExceeded.into())) {
         // The key has another primary. An error would count against this node in the sender's circuit breaker.
-        Err(ServeError { error: GetError::NotReady, .. }) if group.is_key_value() => {
+        Err(GetFailure { error: GetError::NotReady, .. }) if group.is_key_value() => {
             Ok(FetchOutcome::UnknownGroup)
         }
         result => fetch_outcome(result),
@@ -164,16 +170,16 @@ async fn answer_fetch(
 
 /// Serves a fetch of several keys. The results stop at the first key that fails.
 async fn answer_fetch_many(
-    group: &Arc<Group>,
+    group: &Group,
     keys: Vec<Key>,
     options: FetchOptions,
     deadline: Instant,
     budget: impl ValueBudget,
 ) -> Result<Vec<FetchOutcome>, PeerError> {
     keys.iter().try_for_each(|key| check_and_mark(group, key, options))?;
-    let results = match group.kind.read_through().filter(|_| options.forward) {
+    let results = match group.read_through().filter(|_| options.forward) {
         Some(group) => group.serve_as_zone_replica(&keys, deadline, budget).await,
-        None => Some(group.serve_many(&keys, Origin::Peer, deadline, budget).await),
+        None => Some(group.get_many(&keys, Origin::Peer, deadline, budget).await),
     };
     let Some(results) = results else { return Ok(vec![FetchOutcome::UnknownGroup; keys.len()]) };
     let mut outcomes = Vec::with_capacity(keys.len());
@@ -188,29 +194,29 @@ async fn answer_fetch_many(
 }
 
 /// Serves the keys that are cached. Only a read-through group has any.
-fn answer_fetch_cached(group: Option<&Group>, request: &FetchCachedRequest) -> Vec<Option<Served>> {
-    match group.and_then(|group| group.kind.read_through()) {
-        Some(group) => group.serve_cached_to_peer(request),
+fn answer_fetch_cached(group: Option<&Group>, request: &FetchCachedRequest) -> Vec<Option<answer::Answer>> {
+    match group.and_then(|group| group.read_through()) {
+        Some(group) => group.cached_for_peer(request),
         None => Vec::new(),
     }
 }
 
 fn check_and_mark(group: &Group, key: &Key, options: FetchOptions) -> Result<(), PeerError> {
-    check_key(group, key)?;
-    if let Some(group) = group.kind.read_through().filter(|_| options.mark) {
-        group.mark(key.as_bytes());
+    check_key(&group.settings(), key)?;
+    if let Some(group) = group.read_through().filter(|_| options.mark) {
+        group.replicas().mark(key.as_bytes());
     }
     Ok(())
 }
 
 /// Rejects a peer's key that exceeds the group's length limit.
-fn check_key(group: &Group, key: &Key) -> Result<(), PeerError> {
-    let checked = key.check_length(group.settings().max_key_bytes);
+fn check_key(settings: &Settings, key: &Key) -> Result<(), PeerError> {
+    let checked = key.check_length(settings.max_key_bytes);
     checked.map_err(|error| PeerError::Refused(error.to_string().into()))
 }
 
-fn fetch_outcome(result: Result<Served, ServeError>) -> Result<FetchOutcome, PeerError> {
-    result.map(FetchOutcome::Found).or_else(|ServeError { error, status, .. }| match error {
+fn fetch_outcome(result: Result<answer::Answer, GetFailure>) -> Result<FetchOutcome, PeerError> {
+    result.map(FetchOutcome::Found).or_else(|GetFailure { error, status }| match error {
         GetError::Load(error) => Ok(FetchOutcome::LoadError(SourceError::new(error, status))),
         GetError::DeadlineExceeded => Err(PeerError::DeadlineExceeded),
         GetError::NotReady => Err(PeerError::Unreachable(error.to_string().into())),

@@ -10,22 +10,24 @@ use ahash::RandomState;
 use arc_swap::ArcSwap;
 use groupcache_cluster::direct::is_small_cluster;
 use groupcache_cluster::leases::Leases;
-use groupcache_cluster::loader::Loader;
+use groupcache_cluster::loading::Loading;
 use groupcache_cluster::named::GroupRef;
 use groupcache_cluster::peer::{HeartbeatOutcome, HeartbeatReply, HeartbeatRequest, Peers, Process};
 use groupcache_cluster::purges::{Purge, PurgeNotifier};
 use groupcache_cluster::view::View;
 use groupcache_cluster::watch;
 use groupcache_key_value::LeaseEnd;
+use groupcache_key_value::health::Health;
 use groupcache_memory::account::MemoryAccount;
 use groupcache_read_through::{Lender, Replication, Throttle};
 use groupcache_ring::Version;
+use groupcache_store::scale::Scale;
 use parking_lot::Mutex;
 use tokio::sync::broadcast::Receiver;
 use tokio::time::Instant;
 
 use crate::direct::{DirectWrites, Restrictor, Tracked};
-use crate::group::{Answer, Group, Origin, Policies, Served, Settings};
+use crate::group::{Answer, Group, Origin, Settings};
 use crate::pool::Pool;
 use crate::roles::Roles;
 
@@ -42,8 +44,6 @@ pub struct Groups {
     pub(crate) restrictor: Restrictor,
     pool: Arc<Pool>,
     memory: MemoryAccount,
-    /// The policies for the groups that the next configuration creates, by name.
-    policies: Mutex<HashMap<Arc<str>, Policies>>,
     /// Held while the groups or their view change.
     update_lock: Mutex<()>,
 }
@@ -90,7 +90,6 @@ impl Groups {
             restrictor: Restrictor::default(),
             pool: Arc::default(),
             memory: MemoryAccount::unlimited(),
-            policies: Mutex::default(),
             update_lock: Mutex::new(()),
         }
     }
@@ -158,27 +157,16 @@ impl Groups {
         self.table.load().find(wanted.into())?.cached(key, origin)
     }
 
-    /// Like [`Groups::cached`], with the value's metadata.
-    #[must_use]
-    pub fn serve_cached<'a>(
-        &self,
-        wanted: impl Into<GroupRef<'a>>,
-        key: &[u8],
-        origin: Origin,
-    ) -> Option<Served> {
-        self.table.load().find(wanted.into())?.serve_cached(key, origin)
-    }
-
     /// The cached answer to a Get that was counted already, but whose value could not be sent then. It is stale if a
     /// new Get's would be.
     #[must_use]
-    pub fn serve_again<'a>(
+    pub fn cached_again<'a>(
         &self,
         wanted: impl Into<GroupRef<'a>>,
         key: &[u8],
         origin: Origin,
-    ) -> Option<Served> {
-        self.table.load().find(wanted.into())?.kind.serve_again(key, origin)
+    ) -> Option<Answer> {
+        self.table.load().find(wanted.into())?.cached_again(key, origin)
     }
 
     /// All groups, in order of their names.
@@ -191,6 +179,20 @@ impl Groups {
     #[must_use]
     pub fn are_taking_over(&self) -> bool {
         self.table.load().all.values().any(|group| group.is_taking_over())
+    }
+
+    /// What the first key-value group that is not in sync waits for, as shown to users.
+    #[must_use]
+    pub fn waiting_for(&self) -> Option<String> {
+        self.table.load().all.iter().find_map(|(name, group)| {
+            Some(format!("group {name} is waiting for {}", group.key_value()?.waiting_for()?))
+        })
+    }
+
+    /// The replicas and the memory of the key-value groups.
+    #[must_use]
+    pub fn key_value_health(&self) -> Vec<Health> {
+        self.table.load().all.values().filter_map(|group| Some(group.key_value()?.health())).collect()
     }
 
     /// What the key-value groups know of this process.
@@ -218,9 +220,9 @@ impl Groups {
         if !table.view.as_deref().is_some_and(is_small_cluster) {
             return self.leases.allows_direct_writes(self.leases.clock().now());
         }
-        let mut groups = table.all.values().filter_map(|group| group.kind.read_through());
+        let mut groups = table.all.values().filter_map(|group| group.read_through());
         self.leases.direct_timing().is_some()
-            && groups.any(|group| group.replication() != Replication::Everywhere)
+            && groups.any(|group| group.replicas().replication() != Replication::Everywhere)
     }
 
     /// Whether this node may write directly, or why not.
@@ -228,14 +230,14 @@ impl Groups {
     pub fn direct_writes(&self) -> DirectWrites {
         let table = self.table.load();
         let Some(view) = &table.view else { return DirectWrites::Irrelevant };
-        let groups: Vec<_> = table.all.values().filter_map(|group| group.kind.read_through()).collect();
+        let groups: Vec<_> = table.all.values().filter_map(|group| group.read_through()).collect();
         self.restrictor.describe(&self.leases, view, &groups)
     }
 
     /// The setting because of which all writes of this read-through group go to all members, if there is one.
     #[must_use]
     pub fn broadcast_setting(&self, name: &str) -> Option<&'static str> {
-        self.table.load().all.get(name)?.kind.read_through()?.broadcast_setting()
+        self.table.load().all.get(name)?.read_through()?.replicas().broadcast_setting()
     }
 
     /// True if this group keeps a copy in each zone.
@@ -245,8 +247,8 @@ impl Groups {
         table
             .all
             .get(name)
-            .and_then(|group| group.kind.read_through())
-            .is_some_and(|group| group.has_zone_copies())
+            .and_then(|group| group.read_through())
+            .is_some_and(|group| group.replicas().has_zone_copies())
     }
 
     /// Begins or ends this node's restriction, as far as that is due.
@@ -255,16 +257,15 @@ impl Groups {
         let Some(_guard) = self.update_lock.try_lock() else { return };
         let table = self.table.load();
         if let Some(view) = &table.view {
-            let groups: Vec<_> = table.all.values().filter_map(|group| group.kind.read_through()).collect();
+            let groups: Vec<_> = table.all.values().filter_map(|group| group.read_through()).collect();
             self.restrictor.advance(&self.leases, view, &groups);
         }
     }
 
     /// Marks a key, before a peer that asks for a grant reads it (D2).
     pub fn mark<'a>(&self, wanted: impl Into<GroupRef<'a>>, key: &[u8]) {
-        if let Some(group) = self.table.load().find(wanted.into()).and_then(|group| group.kind.read_through())
-        {
-            group.mark(key);
+        if let Some(group) = self.table.load().find(wanted.into()).and_then(|group| group.read_through()) {
+            group.replicas().mark(key);
         }
     }
 
@@ -273,7 +274,7 @@ impl Groups {
     pub fn names_with_zone_copies(&self) -> Vec<String> {
         let mut names = Vec::new();
         for (name, (_, group)) in &self.table.load().by_name {
-            if group.kind.read_through().is_some_and(|group| group.has_zone_copies()) {
+            if group.read_through().is_some_and(|group| group.replicas().has_zone_copies()) {
                 names.push(name.clone());
             }
         }
@@ -288,51 +289,24 @@ impl Groups {
         self.purges.subscribe()
     }
 
-    /// Sets the policies of these groups, including those that the next [`Groups::configure`] creates. Call this first,
-    /// so that a lower limit evicts nothing from a group that starts to forbid eviction.
-    pub fn set_policies(&self, groups: impl IntoIterator<Item = (impl Into<Arc<str>>, Policies)>) {
-        let _guard = self.update_lock.lock();
-        for (name, policies) in groups {
-            let name: Arc<str> = name.into();
-            if let Some(group) = self.table.load().all.get(&name) {
-                group.set_policies(policies);
-            }
-            self.policies.lock().insert(name, policies);
-        }
-    }
-
-    /// Applies a configuration: creates new groups, changes existing ones, which keep their entries if possible (see
-    /// [`Group::configure`]), and empties and drops the others.
-    pub fn configure(&self, groups: Vec<(Settings, Arc<dyn Loader>)>) {
+    /// Applies a configuration: creates new groups, changes existing ones, which keep their entries as far as
+    /// they fit, and empties and drops the others.
+    pub fn configure(&self, groups: Vec<(Settings, Loading)>) {
         let _guard = self.update_lock.lock();
         let previous = self.table.load_full();
         let mut table = GroupTable { view: previous.view.clone(), ..GroupTable::default() };
-        let policies = std::mem::take(&mut *self.policies.lock());
         let mut allocation = self.pool.lock();
         let scales = allocation.scales(groups.iter().map(|(settings, _)| settings));
-        for ((mut settings, loader), scale) in groups.into_iter().zip(scales) {
+        for ((mut settings, loading), scale) in groups.into_iter().zip(scales) {
             let name = settings.name.clone();
             // A group with another mode counts as a new one, because its entries are of another kind.
-            let same = previous.all.get(&name).filter(|group| group.kind.is_same(&settings, &*loader));
+            let same = previous.all.get(&name).filter(|group| group.is_same_kind(&settings, &loading));
             settings.max_bytes = allocation.budget_of(&settings, same);
             let group = if let Some(group) = same {
-                group.configure(settings, loader);
+                group.configure(settings, &loading);
                 group.clone()
             } else {
-                let group = Group::scaled(
-                    settings,
-                    loader,
-                    self.peers.clone(),
-                    self.leases.clone(),
-                    scale,
-                    &self.memory,
-                );
-                group.kind.read_through().inspect(|group| group.set_throttle(self.handoff_throttle.clone()));
-                group.kind.read_through().inspect(|group| group.set_lender(self.lender.clone()));
-                group.kind.read_through().inspect(|group| self.restrictor.add(group));
-                group.set_policies(policies.get(&name).copied().unwrap_or_default());
-                group.kind.set_notifier(self.purges.clone());
-                group.kind.key_value().inspect(|group| self.roles.add(group));
+                let group = self.create(settings, &loading, scale);
                 if let Some(view) = &table.view {
                     group.adopt(view.clone());
                 }
@@ -355,9 +329,24 @@ impl Groups {
         // This comes last, so that no call finds a group that was emptied already.
         for (name, group) in &previous.all {
             if !table.all.get(name).is_some_and(|present| Arc::ptr_eq(present, group)) {
-                group.kind.retire();
+                group.retire();
             }
         }
+    }
+
+    fn create(&self, settings: Settings, loading: &Loading, scale: Scale) -> Arc<Group> {
+        let group =
+            Group::new(settings, loading, self.peers.clone(), self.leases.clone(), scale, &self.memory);
+        group.set_notifier(self.purges.clone());
+        match &group {
+            Group::ReadThrough(group) => {
+                group.handoff().set_throttle(self.handoff_throttle.clone());
+                group.set_lender(self.lender.clone());
+                self.restrictor.add(group);
+            }
+            Group::KeyValue(group) => self.roles.add(group),
+        }
+        Arc::new(group)
     }
 
     /// Adopts a view for all groups, unless it is older than the current one.
@@ -387,7 +376,7 @@ impl Groups {
 
     /// Records a lease renewal from a heartbeat reply; see [`Leases::add_lease`].
     pub fn granted(&self, by: &str, term: u64, sent: Instant, length: Duration) {
-        let regain = |entries| self.table.load().all.values().for_each(|group| group.kind.regain(entries));
+        let regain = |entries| self.table.load().all.values().for_each(|group| group.regain(entries));
         self.leases.add_lease(by, term, sent, length, || expire(&self.table.load(), LeaseEnd::Known), regain);
     }
 
@@ -444,9 +433,9 @@ impl Groups {
     }
 }
 
-/// Suspends all groups because the lease has expired; see `Kind::on_lease_expiry`.
+/// Suspends all groups because the lease has expired; see `Group::on_lease_expiry`.
 fn expire(table: &GroupTable, end: LeaseEnd) {
     for group in table.all.values() {
-        group.kind.on_lease_expiry(end);
+        group.on_lease_expiry(end);
     }
 }

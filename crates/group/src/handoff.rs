@@ -19,8 +19,8 @@ pub async fn list_page(groups: &Groups, receiver: &str, call: Call<PageRequest>)
     if groups.version() < call.version {
         return Err(PeerError::Refused("node has an older snapshot; retry later".into()));
     }
-    match groups.get(&call.group).as_ref().and_then(|group| group.kind.read_through()) {
-        Some(group) => group.list_page(receiver, call.request).await,
+    match groups.get(&call.group).as_ref().and_then(|group| group.read_through()) {
+        Some(group) => group.handoff_source().list_page(receiver, call.request).await,
         None => Ok(Page::default()),
     }
 }
@@ -29,7 +29,7 @@ pub async fn list_page(groups: &Groups, receiver: &str, call: Call<PageRequest>)
 /// which each group also warns.
 pub async fn finish_migrations(groups: &Groups, deadline: Instant) -> u64 {
     let groups = groups.all();
-    let engines = groups.iter().filter_map(|group| group.kind.engine());
+    let engines = groups.iter().filter_map(|group| group.key_value());
     join_all(engines.map(|engine| engine.finish_handoff(deadline))).await.into_iter().sum()
 }
 
@@ -37,8 +37,8 @@ pub async fn finish_migrations(groups: &Groups, deadline: Instant) -> u64 {
 #[must_use]
 pub fn progress(groups: &Groups) -> Progress {
     let mut sum = Progress::default();
-    for group in groups.all().iter().filter_map(|group| group.kind.read_through()) {
-        let progress = group.handoff_progress();
+    for group in groups.all().iter().filter_map(|group| group.read_through()) {
+        let progress = group.handoff().progress();
         sum.offered += progress.offered;
         sum.pending += progress.pending;
         sum.left_behind += progress.left_behind;
@@ -49,6 +49,6 @@ pub fn progress(groups: &Groups) -> Progress {
 /// Waits until the new owners have copied the entries of this Draining node, or have stopped asking for them.
 pub async fn wait_for_receivers(groups: &Groups, deadline: Instant) {
     let groups = groups.all();
-    let groups = groups.iter().filter_map(|group| group.kind.read_through());
-    join_all(groups.map(|group| group.wait_for_receivers(deadline))).await;
+    let groups = groups.iter().filter_map(|group| group.read_through());
+    join_all(groups.map(|group| group.handoff_source().wait_for_receivers(deadline))).await;
 }

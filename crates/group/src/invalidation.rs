@@ -1,12 +1,10 @@
 //! A member's part in a Remove that another node coordinates: it purges, reports its clients and confirms its fences.
 
-use std::sync::Arc;
-
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::peer::{
     LoggedPurge, PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget,
 };
-use groupcache_read_through::Purged;
+use groupcache_read_through::{Purged, ReadThrough};
 use groupcache_ring::Version;
 
 use crate::group::Group;
@@ -23,8 +21,10 @@ pub(crate) async fn answer_purge(
     version: Version,
     request: &PurgeRequest,
 ) -> PurgeOutcome {
-    let purged = match groups.get(name) {
-        Some(group) => purge(&group, request),
+    let purged = match groups.get(name).as_deref() {
+        Some(Group::ReadThrough(group)) => purge(group, request),
+        // Only its primaries change a key-value group.
+        Some(Group::KeyValue(_)) => return PurgeOutcome::UnknownGroup,
         None if groups.has_groups() && name.known_as() != 0 => return PurgeOutcome::UnknownGroup,
         None => Purged::default(),
     };
@@ -47,13 +47,10 @@ pub(crate) async fn answer_purge(
     })
 }
 
-fn purge(group: &Arc<Group>, request: &PurgeRequest) -> Purged {
+fn purge(group: &ReadThrough, request: &PurgeRequest) -> Purged {
     let PurgeRequest { what, window, source_version, store_follows, .. } = request;
-    if let Some(group) = group.kind.read_through() {
-        if let (Some(placement), PurgeTarget::Keys(keys)) = (request.placement, what) {
-            return group.purge_as_replica(placement, keys, *window, *store_follows);
-        }
-        return group.purge(what, *window, *source_version, *store_follows);
+    if let (Some(placement), PurgeTarget::Keys(keys)) = (request.placement, what) {
+        return group.purge_as_replica(placement, keys, *window, *store_follows);
     }
-    Purged { generation: group.purge(what, *window, *source_version, *store_follows), ..Purged::default() }
+    group.purge(what, *window, *source_version, *store_follows)
 }

@@ -12,12 +12,10 @@ use std::time::Duration;
 use groupcache_memory::table_budget::{Table, TableCharge};
 use groupcache_memory::working_memory::{Charge, Purpose};
 use groupcache_read_through::{GroupTables, ReadThrough};
-use groupcache_store::cache::Caches;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::group::Group;
 use crate::groups::Groups;
-use crate::kind::Kind;
 
 /// The time between two rounds while the tables grow.
 const MIN_INTERVAL: Duration = Duration::from_millis(5);
@@ -46,7 +44,7 @@ const MAX_WORKING_DIVISOR: usize = 2;
 /// The bytes that a node has counted, by use.
 #[must_use]
 pub fn usage(groups: &Groups) -> Vec<(&'static str, u64)> {
-    let entries = groups.all().iter().map(|group| caches_of(group).memory().counted).sum();
+    let entries = groups.all().iter().map(|group| group.caches().memory().counted).sum();
     let mut usage = vec![("entries", entries), ("near_caches", groups.lender().bytes())];
     usage.extend(groups.memory().usage());
     usage
@@ -95,7 +93,7 @@ impl NodeTables {
     }
 
     fn read_through_groups(&self) -> Vec<Arc<ReadThrough>> {
-        self.groups.all().iter().filter_map(|group| group.kind.read_through().cloned()).collect()
+        self.groups.all().iter().filter_map(|group| group.read_through().cloned()).collect()
     }
 
     fn trim(&self) {
@@ -119,27 +117,19 @@ impl NodeTables {
         let in_caches = (excess + memory.tables.extra_room()).min(total / MAX_ROOM_DIVISOR);
         for (group, budget) in groups.iter().zip(budgets) {
             let share = u128::from(in_caches) * u128::from(budget) / u128::from(total.max(1));
-            let (caches, _) = group.compressible_caches();
-            caches.make_room_for_tables(share as u64);
+            group.caches().make_room_for_tables(share as u64);
         }
         let most = memory.working.limit() / MAX_WORKING_DIVISOR;
         self.from_working_memory.resize(most.min(excess.saturating_sub(in_caches) as usize));
     }
 }
 
-fn caches_of(group: &Group) -> Arc<Caches> {
-    match &group.kind {
-        Kind::ReadThrough(group) => group.compressible_caches().0,
-        Kind::KeyValue(group) => group.engine.caches(),
-    }
-}
-
 fn table_bytes(group: &Group) -> usize {
-    let tables = match &group.kind {
-        Kind::ReadThrough(group) => GroupTables(group).shrink_and_measure(),
-        Kind::KeyValue(group) => group.table_bytes(),
+    let tables = match group {
+        Group::ReadThrough(group) => GroupTables(group).shrink_and_measure(),
+        Group::KeyValue(group) => group.table_bytes(),
     };
-    let store = caches_of(group).memory();
+    let store = group.caches().memory();
     let gaps = (store.allocated / GAPS_DIVISOR).min(MAX_GAP_BYTES);
     GROUP_BYTES + tables + (store.spare + gaps) as usize
 }

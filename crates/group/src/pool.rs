@@ -152,8 +152,7 @@ impl Allocation {
         let previous = std::mem::take(&mut self.pooled);
         self.fixed.clear();
         for group in groups {
-            let Some(group) = group.kind.read_through().filter(|_| self.contains(&group.settings().name))
-            else {
+            let Some(group) = group.read_through().filter(|_| self.contains(&group.settings().name)) else {
                 self.fixed.push(group.clone());
                 continue;
             };
@@ -179,7 +178,7 @@ impl Allocation {
         let groups: Vec<_> = self
             .fixed
             .iter()
-            .filter_map(|group| Some((&group.kind.key_value()?.engine, over_budget(group))))
+            .filter_map(|group| Some((group.key_value()?, over_budget(group))))
             .filter(|(engine, _)| engine.forbids_eviction())
             .collect();
         let minimums: u64 = self.pooled.iter().map(|pooled| pooled.share.minimum).sum();
@@ -228,7 +227,7 @@ impl Allocation {
     }
 
     fn balance(&mut self, elapsed: Duration) {
-        for group in &self.fixed {
+        for group in self.fixed.iter().filter_map(|group| group.read_through()) {
             // A prediction advances only when it is read.
             let _ = group.prediction();
         }

@@ -2,11 +2,9 @@
 
 use std::sync::{Arc, Weak};
 
-use groupcache_key_value::Role;
 use groupcache_key_value::program::Interpreter;
+use groupcache_key_value::{Engine, Role};
 use parking_lot::Mutex;
-
-use crate::key_value::KeyValue;
 
 /// The role of a process, and the groups that follow it.
 ///
@@ -19,7 +17,7 @@ struct RolesState {
     role: Role,
     listeners: usize,
     interpreter: Option<Weak<dyn Interpreter>>,
-    groups: Vec<Weak<KeyValue>>,
+    groups: Vec<Weak<Engine>>,
 }
 
 /// While it exists, this node learns of all writes to key-value groups, which it would not otherwise.
@@ -32,11 +30,11 @@ impl std::fmt::Debug for Listening {
 }
 
 impl Roles {
-    pub(crate) fn add(&self, group: &Arc<KeyValue>) {
+    pub(crate) fn add(&self, group: &Arc<Engine>) {
         let mut state = self.0.lock();
-        group.engine.set_role(state.role.clone());
+        group.set_role(state.role.clone());
         if let Some(interpreter) = &state.interpreter {
-            group.engine.set_interpreter(interpreter.clone());
+            group.set_interpreter(interpreter.clone());
         }
         state.groups.retain(|group| group.strong_count() > 0);
         state.groups.push(Arc::downgrade(group));
@@ -56,7 +54,7 @@ impl Roles {
     /// Lets the groups run the programs of other nodes, for as long as the interpreter exists. Call it only once.
     pub fn set_interpreter(&self, interpreter: &Arc<dyn Interpreter>) {
         for group in self.change(|state| state.interpreter = Some(Arc::downgrade(interpreter))) {
-            group.engine.set_interpreter(Arc::downgrade(interpreter));
+            group.set_interpreter(Arc::downgrade(interpreter));
         }
     }
 
@@ -69,18 +67,18 @@ impl Roles {
     pub async fn listen(&self) -> Listening {
         let groups = self.change(|state| state.listeners += 1);
         let listening = Listening(self.clone());
-        futures::future::join_all(groups.iter().map(|group| group.engine.wait_until_listening())).await;
+        futures::future::join_all(groups.iter().map(|group| group.wait_until_listening())).await;
         listening
     }
 
-    fn change(&self, change: impl FnOnce(&mut RolesState)) -> Vec<Arc<KeyValue>> {
+    fn change(&self, change: impl FnOnce(&mut RolesState)) -> Vec<Arc<Engine>> {
         let mut state = self.0.lock();
         let before = state.role.clone();
         change(&mut state);
         state.role.listens = state.listeners > 0;
         let groups: Vec<_> = state.groups.iter().filter_map(Weak::upgrade).collect();
         if state.role != before {
-            groups.iter().for_each(|group| group.engine.set_role(state.role.clone()));
+            groups.iter().for_each(|group| group.set_role(state.role.clone()));
         }
         groups
     }

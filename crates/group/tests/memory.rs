@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use groupcache_group::compression::caches_of;
+use groupcache_cluster::loading::Loading;
 use groupcache_group::group::{Group, Origin, Settings, ValueBudget};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::Leases;
@@ -203,7 +203,7 @@ impl Node {
                 let keys = keys.clone();
                 let budget = ReservedValues(values.empty_reservation(GroupId::default()));
                 tokio::spawn(async move {
-                    let results = group.serve_many(keys, Origin::Client, deadline(), budget).await;
+                    let results = group.get_many(&keys, Origin::Client, deadline(), budget).await;
                     assert!(!results.is_empty());
                 });
             }
@@ -262,12 +262,12 @@ fn start_groups(count: u64, is_hanging: &Arc<AtomicBool>) -> Arc<Groups> {
         settings.ttl = Some(TTL);
         settings.stale_if_error = Duration::from_secs(3_600);
         settings.load_timeout = LOAD_TIMEOUT;
-        configured.push((settings, loader.clone()));
+        configured.push((settings, Loading::ByLoader(loader.clone())));
     }
     groups.configure(configured);
     groups.adopt(Arc::new(View::alone("a").unwrap()));
     for group in groups.all() {
-        assert!(caches_of(&group).unwrap().0.compression().adopt(Arc::new(FixedRatio)));
+        assert!(group.caches().compression().adopt(Arc::new(FixedRatio)));
     }
     tokio::spawn(memory::make_room_forever(groups.clone()));
     groups

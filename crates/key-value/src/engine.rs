@@ -1,33 +1,35 @@
 //! [`Engine`], the interface of this crate.
 
+use std::borrow::Borrow;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use groupcache_cluster::activity::Activity;
 use groupcache_cluster::activity::recent::Event;
-use groupcache_cluster::answer::{Answer, GetError, Origin, Served, Source};
-use groupcache_cluster::explanation::{Explanation, NotCached};
+use groupcache_cluster::answer::{Answer, GetError, GetFailure, Origin, Source};
+use groupcache_cluster::budget::ValueBudget;
+use groupcache_cluster::explanation::{Explanation, FailedRemove, HotKey, NotCached};
 use groupcache_cluster::failure::{RemoveError, SetError};
-use groupcache_cluster::hit::FromHit;
-use groupcache_cluster::key_list::KeyList;
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::loader::{LoadError, Loaded};
 use groupcache_cluster::named::GroupName;
+use groupcache_cluster::new_value::NewValue;
 use groupcache_cluster::operation::{AddError, Operation, Update};
 use groupcache_cluster::peer::{KeyValueAnswer, PeerError, Peers};
 use groupcache_cluster::purges::PurgeNotifier;
 use groupcache_cluster::replica::Filling;
 use groupcache_cluster::settings::{Eviction, Settings};
-use groupcache_cluster::stats::{Count, Counters, Stats};
+use groupcache_cluster::simulation::random_state;
+use groupcache_cluster::stats::{Count, Counters, Sizes, Stats};
 use groupcache_cluster::view::View;
 use groupcache_cluster::write_deadlines::WriteDeadlines;
 use groupcache_ring::State;
 use groupcache_ring::hash::xxh64;
 use groupcache_store::cache::Caches;
 use groupcache_store::metadata::{Item, Metadata};
-use groupcache_store::value::{Entry, Key, Outcome};
+use groupcache_store::scale::Scale;
+use groupcache_store::value::{Entry, IntoKey, Key, Outcome};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -43,12 +45,13 @@ use crate::layout::flush;
 use crate::layout::local_status::{Progress, Role};
 use crate::layout::monitor;
 use crate::layout::obstacle::Obstacle;
+use crate::many;
 use crate::memory;
 use crate::node::Node;
 use crate::program::{Decided, Interpreter, Program};
 use crate::read;
 use crate::replication::workers;
-use crate::results::{Applied, FillError, Former, GetOrLock, Removed, Returning, Summary};
+use crate::results::{Applied, FillError, Former, GetOrLock, Removed, Returning, Summary, UpdateError};
 use crate::scan;
 use crate::server;
 use crate::summary;
@@ -69,13 +72,9 @@ pub struct Engine {
 impl Engine {
     /// Creates an empty group, which serves after the first [`Engine::adopt`].
     #[must_use]
-    pub fn new(
-        settings: Settings,
-        peers: Arc<dyn Peers>,
-        leases: Arc<Leases>,
-        counters: Arc<Counters>,
-        activity: Arc<Activity>,
-    ) -> Self {
+    pub fn new(settings: Settings, peers: Arc<dyn Peers>, leases: Arc<Leases>, scale: Scale) -> Self {
+        let counters = Arc::new(Counters::new());
+        let activity = Arc::new(Activity::new(random_state(), scale));
         let node = Arc::new(Node::new(settings, peers, leases, counters, activity));
         Engine { node, fill_queues: FillQueues::default(), tasks: Mutex::default() }
     }
@@ -93,7 +92,11 @@ impl Engine {
     /// The memory of the tables beside the entries.
     #[must_use]
     pub fn table_bytes(&self) -> usize {
-        self.node.replica.table_bytes() + self.node.recent_keys.bytes()
+        let node = &self.node;
+        node.replica.table_bytes()
+            + node.recent_keys.bytes()
+            + node.activity.bytes()
+            + node.table.counters.bytes()
     }
 
     /// Tells the other nodes about this process.
@@ -137,11 +140,6 @@ impl Engine {
     /// Replaces the settings, except for the name, the mode and the number of copies.
     pub fn configure(&self, settings: Settings) {
         self.node.replica.configure(settings);
-    }
-
-    /// Sets what the group does when it is full.
-    pub fn set_eviction(&self, eviction: Eviction) {
-        self.node.table.set_eviction(eviction);
     }
 
     /// True if the group rejects writes when it is full.
@@ -199,50 +197,52 @@ impl Engine {
     }
 
     /// The fast path: an entry of this node, without waiting or copying. On `None` nothing is counted.
-    #[inline]
-    pub fn cached<A: FromHit>(&self, key: &[u8], origin: Origin) -> Option<A> {
-        let contents = self.node.table.contents();
-        read::cached(&self.node, &contents, key, origin, self.node.table.lookup_time(&contents, origin)?)
+    // Not inlined into the fast path of read-through groups.
+    #[inline(never)]
+    #[must_use]
+    pub fn cached(&self, key: &[u8], origin: Origin) -> Option<Answer> {
+        read::cached_now(&self.node, key, origin)
     }
 
     /// Like [`Self::cached`], without counting a Get.
     #[must_use]
-    pub fn serve_again(&self, key: &[u8], origin: Origin) -> Option<Served> {
+    pub fn cached_again(&self, key: &[u8], origin: Origin) -> Option<Answer> {
         read::cached_again(&self.node, key, origin)
     }
 
-    /// Passes the leading hits to `see`, which returns whether to continue. Returns their number, and whether they were
-    /// all the keys.
-    pub fn cached_first<'a, A: FromHit>(
-        &self,
-        keys: impl KeyList<'a>,
-        origin: Origin,
-        mut see: impl FnMut(A) -> bool,
-    ) -> (usize, bool) {
-        let contents = self.node.table.contents();
-        let at = self.node.table.lookup_time(&contents, origin);
-        let mut keys = keys.prefetched(&contents.caches);
-        let Some(at) = at else { return (0, keys.next().is_none()) };
-        let mut hits = 0;
-        for key in keys.by_ref() {
-            let Some(answer) = read::cached(&self.node, &contents, key, origin, at) else {
-                return (hits, false);
-            };
-            hits += 1;
-            if !see(answer) {
-                return (hits, keys.next().is_none());
-            }
+    /// Passes the leading hits to `see`, which returns whether to continue. Counts as a GetMany if no key remains.
+    pub fn cached_first<K: Borrow<[u8]>>(&self, keys: &[K], origin: Origin, see: impl FnMut(Answer) -> bool) {
+        let hits = many::see_first_hits(&self.node, keys, origin, see);
+        if hits == keys.len() && origin == Origin::Client {
+            self.node.table.counters.add(Count::GetManys);
         }
-        (hits, true)
     }
 
     /// Continues a Get that has missed the fast path.
     ///
     /// # Errors
     /// See [`GetError`].
-    pub async fn get(&self, key: &Key, origin: Origin, deadline: Instant) -> Result<Served, GetError> {
-        let get = read::begin(&self.node, key, origin);
-        read::end(&self.node, get, read::get(&self.node, key, origin, deadline).await)
+    pub async fn get_uncached(
+        &self,
+        key: Key,
+        origin: Origin,
+        deadline: Instant,
+    ) -> Result<Answer, GetFailure> {
+        Ok(read::uncached(&self.node, &key, origin, deadline).await?)
+    }
+
+    /// Gets several keys, and returns the results of as many leading keys as fit the budget, at least one.
+    pub async fn get_many<K: Borrow<[u8]> + Sync>(
+        &self,
+        keys: &[K],
+        origin: Origin,
+        deadline: Instant,
+        budget: impl ValueBudget,
+    ) -> Vec<Result<Answer, GetFailure>>
+    where
+        for<'k> &'k K: IntoKey,
+    {
+        many::serve(&self.node, keys, origin, deadline, budget).await
     }
 
     /// A Get of only the length and the TTL of a value; `None` for a missing key.
@@ -260,19 +260,18 @@ impl Engine {
     pub async fn set(
         &self,
         key: &Key,
-        value: Bytes,
-        metadata: Metadata,
-        ttl: Option<Duration>,
+        NewValue { value, metadata, ttl, .. }: NewValue,
         deadlines: WriteDeadlines,
     ) -> Result<(), SetError> {
         self.node.table.contents().check_size(key, value.len())?;
         self.write(key, &Command::Set(Value::new(value, metadata, ttl)), None, deadlines).await.map(drop)
     }
 
-    /// Applies an atomic operation at the key's primary.
+    /// Applies an atomic operation at the key's primary. A value that it stores gets `metadata`; with `None`, a value
+    /// keeps its metadata if its bytes stay the same. If this fails, the operation may have taken effect, once.
     ///
     /// # Errors
-    /// See [`SetError`].
+    /// See [`UpdateError`].
     pub async fn apply(
         &self,
         key: &Key,
@@ -280,7 +279,7 @@ impl Engine {
         metadata: Option<Metadata>,
         returning: Returning,
         deadlines: WriteDeadlines,
-    ) -> Result<Result<Applied, AddError>, SetError> {
+    ) -> Result<Result<Applied, AddError>, UpdateError> {
         let extras =
             Extras { decider: None, hint: (returning == Returning::ETag).then_some(Hint::OmitFormer) };
         match self.write(key, &Command::Apply(operation, metadata), Some(&extras), deadlines).await? {
@@ -293,38 +292,25 @@ impl Engine {
         }
     }
 
-    /// Lets `decide` replace the key's entry, while the primary holds other writes of the key back.
+    /// Reads a key and replaces it, while the primary holds other writes of the key back. `decide` gets the present
+    /// entry, and returns what to do and the result of the call; it may be called more than once. A primary on another
+    /// node may run `program` instead. [`Engine::apply`] is faster.
+    ///
+    /// If this fails, the update may have taken effect, once. A value keeps its metadata only if its bytes stay the
+    /// same, as when it gets a new TTL.
     ///
     /// # Errors
-    /// See [`SetError`].
+    /// See [`UpdateError`].
     pub async fn update<T>(
         &self,
         key: &Key,
-        metadata: Option<Metadata>,
-        decide: impl FnMut(Option<&Entry>) -> (Update, T),
-        deadline: Instant,
-    ) -> Result<T, SetError> {
-        match self.run(key, metadata, None, decide, deadline).await? {
-            Decided::Here(result) => Ok(result),
-            Decided::AtPrimary(_) => Err(forward::Failure::Unknown.into_error(&self.node, key).into()),
-        }
-    }
-
-    /// Like [`Engine::update`], but a primary on another node may run `program` instead of `decide`.
-    ///
-    /// # Errors
-    /// See [`SetError`].
-    pub async fn run<T>(
-        &self,
-        key: &Key,
-        metadata: Option<Metadata>,
         program: Option<Program>,
         mut decide: impl FnMut(Option<&Entry>) -> (Update, T),
         deadline: Instant,
-    ) -> Result<Decided<T>, SetError> {
+    ) -> Result<Decided<T>, UpdateError> {
         let (decider, mut questions) = mpsc::channel(1);
         let extras = Extras { decider: Some(decider), hint: program.map(Hint::Run) };
-        let command = Command::Update(metadata);
+        let command = Command::Update(None);
         let mut written = Box::pin(self.write(key, &command, Some(&extras), deadline.into()));
         let mut result = None;
         loop {
@@ -368,10 +354,11 @@ impl Engine {
     /// # Errors
     /// See [`RemoveError`].
     pub async fn remove(&self, keys: &[Key], deadlines: WriteDeadlines) -> Result<Removed, RemoveError> {
-        if let [key] = keys {
-            return removal::remove_one(&self.node, key, deadlines).await;
-        }
-        Box::pin(removal::remove_many(&self.node, keys, deadlines)).await
+        let result = match keys {
+            [key] => removal::remove_one(&self.node, key, deadlines).await,
+            keys => Box::pin(removal::remove_many(&self.node, keys, deadlines)).await,
+        };
+        removal::count(&self.node, keys.first(), result, deadlines)
     }
 
     /// Removes all keys in one atomic step.
@@ -379,16 +366,17 @@ impl Engine {
     /// # Errors
     /// See [`RemoveError`].
     pub async fn flush(&self, deadlines: WriteDeadlines) -> Result<(), RemoveError> {
-        if deadlines.has_attempt_expired(self.node.now()) {
-            return Err(RemoveError::NotReady);
-        }
-        if self.node.leases.is_standalone() {
+        let result = if deadlines.has_attempt_expired(self.node.now()) {
+            Err(RemoveError::NotReady)
+        } else if self.node.leases.is_standalone() {
             if let Some(view) = self.view() {
                 self.node.replica.start_alone(view.me());
             }
-            return Ok(());
-        }
-        flush::run(&self.node, deadlines).await
+            Ok(())
+        } else {
+            Box::pin(flush::run(&self.node, deadlines)).await
+        };
+        removal::count(&self.node, None, result, deadlines)
     }
 
     /// How many of these keys have a value, as far as their primaries answer by the deadline.
@@ -414,7 +402,9 @@ impl Engine {
         scan::count(&self.node).await
     }
 
-    /// Lists keys in hash order; `None` if not all can be listed now.
+    /// Lists up to `limit` keys that `is_wanted` accepts, in hash order, starting at the hash `from`; `None` if not all
+    /// can be listed now. The order is stable and the same on every node, so a scan can resume on any node. Every wanted
+    /// key must start with one of `prefixes`, which lets peers filter before sending.
     pub async fn keys(
         &self,
         from: u64,
@@ -435,7 +425,7 @@ impl Engine {
         }
         self.node.activity.note(Event::Wait, key.as_bytes(), self.node.now());
         let get = read::begin(&self.node, key, Origin::Client);
-        let answer = |get, result| Ok(GetOrLock::Answer(read::end(&self.node, get, result)?.into()));
+        let answer = |get, result| Ok(GetOrLock::Answer(read::end(&self.node, get, result)?));
         match self.fill_queues.acquire(&self.node, key, deadline).await {
             Ok(LockOutcome::Acquired(held)) => {
                 get.end_with(Count::Loaded);
@@ -464,7 +454,7 @@ impl Engine {
         }
         self.node.activity.note(Event::Wait, key.as_bytes(), self.node.now());
         let get = read::begin(&self.node, key, Origin::Client);
-        let answer = |get, result| read::end(&self.node, get, result).map(Answer::from);
+        let answer = |get, result| read::end(&self.node, get, result);
         let held = match self.fill_queues.acquire(&self.node, key, deadline).await {
             Ok(LockOutcome::Acquired(held)) => held,
             Ok(LockOutcome::Answered(found)) => return answer(get, Ok(found)),
@@ -496,7 +486,8 @@ impl Engine {
         answer(get, Ok(Found { item, source: Source::Loader }))
     }
 
-    /// Ends a fill lock with its outcome, or releases it.
+    /// Ends a fill lock with its outcome, or releases it. A Set or Remove that was called after the lock was granted
+    /// takes precedence.
     ///
     /// # Errors
     /// See [`FillError`].
@@ -504,7 +495,7 @@ impl Engine {
         fill::fill(&self.node, filling, deadline).await
     }
 
-    /// Extends a fill lock.
+    /// Extends a fill lock whose holder is still computing the value. The value is also accepted if this fails.
     ///
     /// # Errors
     /// See [`FillError`].
@@ -524,22 +515,6 @@ impl Engine {
         let mut item = self.node.table.get(key, self.node.now())?;
         item.source_version = None;
         Some(item)
-    }
-
-    /// Stores an entry on this node only, outside the protocol. False if the group is full and forbids eviction.
-    #[must_use]
-    pub fn store_here(&self, key: &Key, item: Item) -> bool {
-        self.node.replica.write_here(key, Some(item))
-    }
-
-    /// Replaces or drops an entry on this node only, outside the protocol, if that fits.
-    pub fn write_here(&self, key: &Key, item: Option<Item>) {
-        self.node.replica.write_here(key, item);
-    }
-
-    /// Drops all entries on this node only, outside the protocol.
-    pub fn clear_here(&self) {
-        self.node.replica.clear_here();
     }
 
     /// What this node knows about a key.
@@ -657,5 +632,24 @@ impl Engine {
     #[must_use]
     pub fn stats(&self) -> Stats {
         self.node.replica.stats()
+    }
+
+    /// The current sizes of the group's caches.
+    #[must_use]
+    pub fn sizes(&self) -> Sizes {
+        Sizes::of(&self.node.table.contents().caches)
+    }
+
+    /// The keys with the most Gets and waits.
+    #[must_use]
+    pub fn hot_keys(&self) -> Vec<HotKey> {
+        let rates = self.node.activity.hot_keys(self.node.now());
+        rates.into_iter().map(|rates| HotKey::of(rates, |key| self.explain(key))).collect()
+    }
+
+    /// The last Remove or Flush through this node that failed.
+    #[must_use]
+    pub fn last_failed_remove(&self) -> Option<FailedRemove> {
+        self.node.activity.with_notes(|notes| notes.failed_remove.clone())
     }
 }

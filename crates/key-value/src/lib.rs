@@ -10,7 +10,7 @@
 //! | `replication` | Sends writes to the backups, commits them, and moves entries |
 //! | `layout` | Decides which nodes hold which keys: polling, recovery, planning and rounds |
 //! | `memory`, `recency` | Reserves memory for writes, and evicts the least recently used entries |
-//! | `read`, `scan`, `fill` | Gets, lists of keys, and fill locks |
+//! | `read`, `many`, `scan`, `fill` | Gets, lists of keys, and fill locks |
 //! | `summary`, `program` | Reads and updates that leave the value at its primary |
 //! | `handoff` | The waits of a node that stops |
 //! | `replica` | The state that changes under the group's lock. No other module takes that lock |
@@ -25,6 +25,7 @@ mod fill_locks;
 mod handoff;
 pub mod health;
 mod layout;
+mod many;
 mod memory;
 mod node;
 pub mod program;

@@ -1,8 +1,7 @@
 //! Gets: from this node's entries, from the key's primary, and with a hot copy of a popular key.
 
 use groupcache_cluster::activity::recent::Event;
-use groupcache_cluster::answer::{GetError, Origin, Served, Source};
-use groupcache_cluster::hit::FromHit;
+use groupcache_cluster::answer::{Answer, GetError, Origin, Source};
 use groupcache_cluster::peer::{Call, FetchOptions, FetchOutcome, FetchRequest, PeerError};
 use groupcache_cluster::stats::{Count, GetInProgress};
 use groupcache_ring::hash::xxh64;
@@ -39,14 +38,14 @@ pub(crate) enum LargeValue {
 
 /// The fast path. On `None` nothing is counted.
 #[inline(always)]
-pub(crate) fn cached<A: FromHit>(
+pub(crate) fn cached(
     node: &Node,
     contents: &Contents,
     key: &[u8],
     origin: Origin,
     at: LookupTime,
-) -> Option<A> {
-    let ((mut hit, extra), source) = node.table.look_up::<A>(contents, key, origin, at)?;
+) -> Option<Answer> {
+    let ((mut hit, metadata), source) = node.table.look_up(contents, key, origin, at)?;
     hit.source_version = None;
     node.table.counters.add(match (source, origin) {
         (Source::Hot, _) => Count::HotHits,
@@ -57,16 +56,34 @@ pub(crate) fn cached<A: FromHit>(
         note_sampled_hit(node, key);
     }
     // Built last, so that the compiler constructs the entry in place of the return value.
-    Some(A::from_hit(hit.entry(), source, origin == Origin::Client, extra))
+    Some(Answer::hit(Item { entry: hit.entry(), metadata }, source, origin == Origin::Client))
 }
 
-/// The same for a Get that was counted already.
-pub(crate) fn cached_again(node: &Node, key: &[u8], origin: Origin) -> Option<Served> {
+/// The same for a single Get.
+#[inline(always)]
+pub(crate) fn cached_now(node: &Node, key: &[u8], origin: Origin) -> Option<Answer> {
+    let contents = node.table.contents();
+    cached(node, &contents, key, origin, node.table.lookup_time(&contents, origin)?)
+}
+
+/// Continues and counts a Get that has missed the fast path.
+pub(crate) async fn uncached(
+    node: &Node,
+    key: &Key,
+    origin: Origin,
+    deadline: Instant,
+) -> Result<Answer, GetError> {
+    let counted = begin(node, key, origin);
+    end(node, counted, get(node, key, origin, deadline).await)
+}
+
+/// The fast path for a Get that was counted already.
+pub(crate) fn cached_again(node: &Node, key: &[u8], origin: Origin) -> Option<Answer> {
     let contents = node.table.contents();
     let at = node.table.lookup_time(&contents, origin)?;
-    let ((mut hit, extra), source) = node.table.look_up::<Served>(&contents, key, origin, at)?;
+    let ((mut hit, metadata), source) = node.table.look_up(&contents, key, origin, at)?;
     hit.source_version = None;
-    Some(Served::from_hit(hit.entry(), source, origin == Origin::Client, extra))
+    Some(Answer::hit(Item { entry: hit.entry(), metadata }, source, origin == Origin::Client))
 }
 
 #[cold]
@@ -89,7 +106,7 @@ pub(crate) fn end(
     node: &Node,
     get: GetInProgress<'_>,
     result: Result<Found, Failure>,
-) -> Result<Served, GetError> {
+) -> Result<Answer, GetError> {
     get.end_with(match &result {
         Ok(Found { source: Source::Main, item: None }) => Count::Missing,
         Ok(Found { source: Source::Main, .. }) => Count::LateMainHits,
@@ -108,7 +125,7 @@ pub(crate) fn end(
         Entry { outcome: Outcome::NotFound, loaded: node.now(), expires: None, source_version: None }.into()
     });
     item.source_version = None;
-    Ok(Served::new(item, source, false))
+    Ok(Answer::new(item, source, false))
 }
 
 /// Reads a key that is no hit of the fast path. A peer's Get is never forwarded.

@@ -13,7 +13,6 @@ use groupcache_cluster::leases::Leases;
 use groupcache_cluster::settings::{Eviction, Settings};
 use groupcache_cluster::stats::Stats;
 use groupcache_cluster::watch;
-use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -29,7 +28,7 @@ use crate::memory::context::Context;
 use crate::memory::manager::MemoryManager;
 use crate::replica::state::ReplicaState;
 use crate::replication::log::Log;
-use crate::table::{Access, Found, Table, entry_size};
+use crate::table::{Access, Found, Table};
 use crate::wire::command::CallId;
 use crate::wire::message::{MemoryStatus, Status};
 use crate::write::callers::Callers;
@@ -289,30 +288,6 @@ impl Replica {
     /// Records that the primary has replicated one of those keys again.
     pub(crate) fn note_rewritten(&self, key: &Key) {
         self.state.lock().in_doubt.remove(key);
-    }
-
-    /// Replaces or drops an entry outside the protocol. False if the group is full and forbids eviction.
-    pub(crate) fn write_here(&self, key: &Key, item: Option<Item>) -> bool {
-        let mut state = self.state.lock();
-        if let Some(item) = &item {
-            let size = entry_size(key, item);
-            let fits =
-                self.with_memory(&mut state, |memory, context| memory.admits_local(context, key, size));
-            if fits == Some(false) {
-                return false;
-            }
-        }
-        self.table.write(key, item, self.now());
-        self.with_memory(&mut state, MemoryManager::settle);
-        self.table.announce(Some(key));
-        true
-    }
-
-    /// Drops all entries outside the protocol.
-    pub(crate) fn clear_here(&self) {
-        let _state = self.state.lock();
-        self.table.clear();
-        self.table.announce(None);
     }
 
     pub(crate) fn configure(&self, settings: Settings) {

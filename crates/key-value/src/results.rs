@@ -132,15 +132,6 @@ impl From<Effect> for Applied {
     }
 }
 
-impl Applied {
-    /// The result of an operation with [`Returning::Value`].
-    #[must_use]
-    pub fn into_effect(self) -> Effect {
-        let former = self.former.and_then(Former::into_value);
-        Effect { conditions_hold: self.conditions_hold, former, sum: self.sum }
-    }
-}
-
 /// The result of a Remove.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Removed {

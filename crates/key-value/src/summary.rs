@@ -1,6 +1,6 @@
 //! Reads the length and the TTL of a value, which stays at its primary.
 
-use groupcache_cluster::answer::{GetError, Origin, Served};
+use groupcache_cluster::answer::{Answer, GetError, Origin};
 use groupcache_cluster::stats::Count;
 use groupcache_ring::hash::xxh64;
 use groupcache_store::value::Key;
@@ -34,7 +34,7 @@ pub(crate) async fn get(
     Ok(Summary::of(&served.entry, node.now()))
 }
 
-fn cached(node: &Node, key: &Key, origin: Origin) -> Option<Served> {
+fn cached(node: &Node, key: &Key, origin: Origin) -> Option<Answer> {
     let contents = node.table.contents();
     read::cached(node, &contents, key.as_bytes(), origin, node.table.lookup_time(&contents, origin)?)
 }

@@ -3,14 +3,13 @@
 //! Each stored entry gets the next *stamp* as its version. Entries that a new layout makes invalid are recognized by
 //! their stamps, so that they can be swept in the background. All changes are made under the lock of the replica.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
 use groupcache_cluster::answer::{Origin, Source};
 use groupcache_cluster::failure::SetError;
-use groupcache_cluster::hit::FromHit;
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::maintenance::maintained;
 use groupcache_cluster::named::GroupName;
@@ -22,7 +21,7 @@ use groupcache_cluster::stats::{Count, Counters, FreedEntries, Stats};
 use groupcache_ring::hash::xxh64;
 use groupcache_store::cache::{Cache, Caches, Hit, ManualCache, Record, Size};
 use groupcache_store::freshness::AgingPolicy;
-use groupcache_store::metadata::Item;
+use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::timestamp::Timestamp;
 use groupcache_store::value::Key;
 use tokio::runtime::Handle;
@@ -36,7 +35,6 @@ pub(crate) struct Table {
     /// The number of the latest contents.
     published: AtomicU64,
     next_stamp: AtomicU64,
-    forbids_eviction: AtomicBool,
     /// What the node can spare for this group beyond its limit.
     spare_bytes: AtomicU64,
     freed: FreedEntries,
@@ -163,7 +161,6 @@ impl Table {
             contents: ArcSwap::from_pointee(contents),
             published: AtomicU64::new(0),
             next_stamp: AtomicU64::new(1),
-            forbids_eviction: AtomicBool::new(false),
             spare_bytes: AtomicU64::new(0),
             freed: FreedEntries::default(),
             evictions: AtomicU64::new(0),
@@ -181,7 +178,7 @@ impl Table {
     }
 
     pub(crate) fn eviction(&self) -> Eviction {
-        if self.forbids_eviction.load(Ordering::Relaxed) { Eviction::Forbidden } else { Eviction::Allowed }
+        self.contents().settings.eviction
     }
 
     pub(crate) fn spare_bytes(&self) -> u64 {
@@ -190,10 +187,6 @@ impl Table {
 
     pub(crate) fn set_spare_bytes(&self, bytes: u64) {
         self.spare_bytes.store(bytes, Ordering::Relaxed);
-    }
-
-    pub(crate) fn set_eviction(&self, eviction: Eviction) {
-        self.forbids_eviction.store(eviction == Eviction::Forbidden, Ordering::Relaxed);
     }
 
     /// The time for the lookups of one call; `None` if nothing may be served.
@@ -214,32 +207,27 @@ impl Table {
 
     /// The key's entry if this node may answer with it, and where it was found.
     #[inline(always)]
-    pub(crate) fn look_up<A: FromHit>(
+    pub(crate) fn look_up(
         &self,
         contents: &Contents,
         key: &[u8],
         origin: Origin,
         at: LookupTime,
-    ) -> Option<((Hit, A::Extra), Source)> {
+    ) -> Option<((Hit, Metadata), Source)> {
         let now = || at.now.unwrap_or_else(|| Timestamp::of(self.leases.clock().now()));
-        let (found, last_use, source) =
-            match contents.caches.main.get_with_last_use(key, at.tick, now, A::extra) {
-                Some((found, last_use))
-                    if (contents.answers(key) || contents.access == Access::Stale)
-                        && contents.is_valid(key, found.0.source_version) =>
-                {
-                    (found, last_use, Source::Main)
-                }
-                _ => {
-                    let hot = (origin == Origin::Client).then_some(&contents.caches.hot)?;
-                    let (found, last_use) = hot.get_with_last_use(key, at.tick, now, A::extra)?;
-                    contents.is_valid_copy(found.0.source_version).then_some((
-                        found,
-                        last_use,
-                        Source::Hot,
-                    ))?
-                }
-            };
+        let (found, last_use, source) = match contents.caches.main.get_with_last_use(key, at.tick, now) {
+            Some((found, last_use))
+                if (contents.answers(key) || contents.access == Access::Stale)
+                    && contents.is_valid(key, found.0.source_version) =>
+            {
+                (found, last_use, Source::Main)
+            }
+            _ => {
+                let hot = (origin == Origin::Client).then_some(&contents.caches.hot)?;
+                let (found, last_use) = hot.get_with_last_use(key, at.tick, now)?;
+                contents.is_valid_copy(found.0.source_version).then_some((found, last_use, Source::Hot))?
+            }
+        };
         if is_new_period(last_use, at.tick) {
             self.report_use(contents, key);
         }

@@ -157,7 +157,7 @@ impl ClusterServer {
         if fetch.options.mark {
             self.groups.mark(&call.group, fetch.key.as_bytes());
         }
-        let found = self.groups.serve_again(&call.group, fetch.key.as_bytes(), Origin::Peer)?;
+        let found = self.groups.cached_again(&call.group, fetch.key.as_bytes(), Origin::Peer)?;
         Some(Reply { version: self.groups.version(), answer: Answer::Fetch(FetchOutcome::Found(found)) })
     }
 

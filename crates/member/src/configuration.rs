@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_control::configuration;
-use groupcache_group::group::{Policies, Settings};
+use groupcache_group::group::Settings;
 use groupcache_group::pool::PoolSettings;
 use groupcache_proto::cluster;
 use groupcache_ring::SharedRing;
@@ -36,8 +36,6 @@ const MAX_PREVIOUS_BOUND: Duration = Duration::from_secs(600);
 pub struct ValidConfiguration {
     /// The groups, each with its loader, if it has one.
     pub groups: Vec<(Settings, Option<LoaderSettings>)>,
-    /// The policies of each group, by name.
-    pub policies: Vec<(String, Policies)>,
     /// The groups that have no budget of their own, and the node's memory for all groups.
     pub pool: PoolSettings,
     /// The duration of a read lease.
@@ -182,9 +180,10 @@ pub fn check(wire: &cluster::Configuration, group_bytes: u64) -> Result<ValidCon
     let staleness_bound = settings.invalidation.staleness_bound_seconds.duration();
     // An excessive value is no reason to reject the snapshot: at worst, Removes wait longer than necessary.
     let longest_bound = Duration::from_millis(wire.longest_staleness_bound_ms).min(MAX_PREVIOUS_BOUND);
+    let direct_writes = settings.invalidation.direct_writes != Some(DirectWrites::Disabled);
     let groups = settings.groups.iter().filter_map(|group| {
         if group.is_key_value() {
-            return Some((Settings { purge_timeout, ..Settings::of(group) }, None));
+            return Some((Settings { purge_timeout, direct_writes, ..Settings::of(group) }, None));
         }
         let loader = if group.is_loaded_by_callers() {
             LoaderSettings::of_callers(group)
@@ -193,7 +192,7 @@ pub fn check(wire: &cluster::Configuration, group_bytes: u64) -> Result<ValidCon
         };
         // Refreshes and fetches from Go processes get this time, including their wait in a queue.
         let load_timeout = loader.timeout + loader.queue_timeout.unwrap_or_default();
-        Some((Settings { load_timeout, purge_timeout, ..Settings::of(group) }, Some(loader)))
+        Some((Settings { load_timeout, purge_timeout, direct_writes, ..Settings::of(group) }, Some(loader)))
     });
     let fleet = configuration::fleet(&settings);
     let with_database = |feed: &ChangeFeed| {
@@ -201,7 +200,6 @@ pub fn check(wire: &cluster::Configuration, group_bytes: u64) -> Result<ValidCon
     };
     let protected = settings.groups.iter().filter(|group| group.flush == Some(Flush::Forbidden));
     let pooled = settings.groups.iter().filter(|group| group.is_pooled());
-    let always_broadcast = settings.invalidation.direct_writes == Some(DirectWrites::Disabled);
     let redis = settings.redis.clone().unwrap_or_default();
     Ok(ValidConfiguration {
         pool: PoolSettings {
@@ -211,11 +209,6 @@ pub fn check(wire: &cluster::Configuration, group_bytes: u64) -> Result<ValidCon
         pending_groups: configuration::pending::groups(wire),
         flush_forbidden: protected.map(|group| group.name.clone()).collect(),
         groups: groups.collect(),
-        policies: settings
-            .groups
-            .iter()
-            .map(|group| (group.name.clone(), Policies::of(group).with_always_broadcast(always_broadcast)))
-            .collect(),
         staleness_bound,
         longest_bound: longest_bound.max(staleness_bound),
         access: match &settings.access {

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use groupcache_group::group::{Eviction, Group};
 use groupcache_group::groups::Groups;
-use groupcache_group::health::{self, Health};
 use groupcache_group::leases::suspension::SuspensionEnd;
 use groupcache_group::memory;
 use groupcache_group::prediction::MEMORY_FACTORS;
 use groupcache_group::stats;
+use groupcache_key_value::health::Health;
 use groupcache_process::metrics::Metric;
 use groupcache_ring::State;
 use prometheus_client::collector::Collector;
@@ -270,7 +270,7 @@ impl GroupMetrics {
     }
 
     fn encode_key_value_groups(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let groups = health::of(&self.0.all());
+        let groups = self.0.key_value_health();
         for (metric, read) in KEY_VALUE_METRICS {
             let series = |health: &Health| Some((vec![health.settings.name.to_string()], read(health)?));
             metric.encode_read(to, groups.iter().filter_map(series))?;
@@ -283,7 +283,7 @@ impl GroupMetrics {
         let mut loads = Vec::new();
         let mut hit_ratios = Vec::new();
         for group in self.0.all() {
-            let Some(prediction) = group.prediction() else { continue };
+            let Some(prediction) = group.read_through().map(|group| group.prediction()) else { continue };
             let labels = MEMORY.map(|memory| vec![group.settings().name.to_string(), memory.to_owned()]);
             gets.push((vec![group.settings().name.to_string()], prediction.total.gets as u64));
             loads.extend(labels.clone().into_iter().zip(prediction.total.loads.map(|loads| loads as u64)));

@@ -28,9 +28,7 @@ async fn update(condition: &Condition, groups: &Groups) {
         let reason = match groups.view() {
             // Groups are configured before the membership is adopted.
             None => Some("there is no membership yet".to_owned()),
-            Some(_) => groups.all().iter().find_map(|group| {
-                Some(format!("group {} is waiting for {}", group.settings().name, group.waiting_for()?))
-            }),
+            Some(_) => groups.waiting_for(),
         };
         match reason {
             Some(reason) => condition.unmet(reason),

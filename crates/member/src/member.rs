@@ -226,7 +226,8 @@ impl Member {
                 }
             };
             let groups = groups.all();
-            let partitions = join_all(groups.iter().map(|group| group.wait_until_handed_over()));
+            let partitions =
+                join_all(groups.iter().filter_map(|group| Some(group.key_value()?.wait_until_handed_over())));
             let _ = tokio::join!(timeout(SETTLING_TIMEOUT, quorum), timeout(PARTITIONS_TIMEOUT, partitions));
         }
     }

@@ -200,9 +200,6 @@ fn installer(
         peers.agreement().set_membership(&view, &configuration);
         let bounds = (configuration.staleness_bound, configuration.longest_bound);
         groups.pool().prepare(configuration.pool.clone());
-        groups.set_policies(configuration.policies.clone());
-        let lends =
-            configuration.policies.iter().any(|(_, policies)| policies.near_cache == NearCache::Leased);
         let configured = program.configure(configuration, &view);
         groups.leases().set_bounds(bounds.0, bounds.1);
         let max_size = |group: &Settings| {
@@ -211,6 +208,7 @@ fn installer(
         let sizes: Vec<u64> = configured.iter().map(|(group, _)| max_size(group)).collect();
         groups.memory().tables.set_guaranteed(memory.tables(&sizes));
         let rest = memory.working(&sizes, workers);
+        let lends = configured.iter().any(|(group, _)| group.near_cache == NearCache::Leased);
         let lending_bytes = if lends { memory.lending(rest) } else { 0 };
         groups.lender().set_budget(lending_bytes);
         working.set_limit(rest - lending_bytes);

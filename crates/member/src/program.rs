@@ -3,9 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
+use groupcache_cluster::loading::Loading;
 use groupcache_group::clock::Clock;
 use groupcache_group::group::Settings;
-use groupcache_group::loader::Loader;
 use groupcache_group::peer::Peers;
 use groupcache_group::view::View;
 use groupcache_proto::cluster::{FeedState, LoaderState};
@@ -16,7 +16,7 @@ use crate::memory::{Memory, MemoryAccount};
 use crate::peers::PeerClient;
 
 /// The groups of a member, each with its loader.
-pub type Groups = Vec<(Settings, Arc<dyn Loader>)>;
+pub type Groups = Vec<(Settings, Loading)>;
 
 /// The host of a member. A node adds loader clients, access rules and Go peers; an application adds its own groups.
 pub trait Program: Send + Sync + 'static {
@@ -64,7 +64,7 @@ pub trait Program: Send + Sync + 'static {
 
 /// Groups whose loaders run in this process, as in an application that embeds the cache.
 #[derive(Clone)]
-pub struct OwnGroups(pub Arc<[(Settings, Arc<dyn Loader>)]>);
+pub struct OwnGroups(pub Arc<[(Settings, Loading)]>);
 
 impl fmt::Debug for OwnGroups {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use groupcache_group::group::{Eviction, Group};
 use groupcache_group::groups::Groups;
-use groupcache_group::health::{self, Health, Redundancy};
+use groupcache_key_value::health::{Health, Redundancy};
 use groupcache_proto::inspect as wire;
 
 /// Usage is reported in this many steps, because each change of a report causes a reconcile.
@@ -16,7 +16,7 @@ pub fn report(node: &str, groups: &Groups, shown: &[Arc<Group>]) -> wire::Replic
     wire::ReplicasResponse {
         node: node.to_owned(),
         machine: groups.roles().machine().to_string(),
-        groups: health::of(shown).iter().map(group).collect(),
+        groups: shown.iter().filter_map(|shown| Some(group(&shown.key_value()?.health()))).collect(),
     }
 }
 

@@ -71,7 +71,7 @@ impl Audit {
     /// True if the result of a load that is sent now would be compared. Such a load must not be conditional: a writer
     /// that forgets its Remove may also leave the validators as they are.
     pub(crate) fn needs_value(&self, state: &GroupState, key: &Key, hash: u64, now: Instant) -> bool {
-        state.policies.audit_percent > 0
+        state.settings.audit_percent > 0
             && (has_sample(state, key, hash, now) || self.cache.suspects.get(hash).is_some())
     }
 
@@ -80,7 +80,7 @@ impl Audit {
         let state = self.cache.state.load();
         let now = self.cache.leases.clock().now();
         // Without a lease, this node may have missed a Remove that was sent.
-        if state.policies.audit_percent == 0
+        if state.settings.audit_percent == 0
             || !state.may_serve_to(Origin::Peer, now)
             || !state.view().is_some_and(|view| is_mine(view, load.key))
         {
@@ -155,7 +155,7 @@ impl Audit {
             return None;
         }
         let value = Fingerprint::of(load.item, &self.cache.hasher);
-        if state.loader.has_late_feed() || !value.is_comparable_with(suspect.new_value) {
+        if state.loader.status().has_late_feed || !value.is_comparable_with(suspect.new_value) {
             Some(Verdict::Inconclusive)
         } else if value == suspect.new_value {
             Some(Verdict::Missed)

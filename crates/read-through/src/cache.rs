@@ -10,10 +10,9 @@ use std::time::Duration;
 use ahash::RandomState;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use groupcache_cluster::answer::{Origin, Source};
+use groupcache_cluster::answer::{Answer, Origin, Source};
 use groupcache_cluster::expiry::{after, expiry_time};
 use groupcache_cluster::failure::SetError;
-use groupcache_cluster::hit::FromHit;
 use groupcache_cluster::hot::RecentKeys;
 use groupcache_cluster::leases::voter::with_drift;
 use groupcache_cluster::leases::{Entries, Leases};
@@ -23,7 +22,7 @@ use groupcache_cluster::named::GroupName;
 use groupcache_cluster::peer::{Call, Peers, PurgeTarget};
 use groupcache_cluster::purges::{Purge, PurgeNotifier};
 use groupcache_cluster::rules;
-use groupcache_cluster::settings::{NearCache, Policies, QuorumLoss, Settings};
+use groupcache_cluster::settings::{QuorumLoss, Settings};
 use groupcache_cluster::simulation::{self, Rule, is_off, uses_blocking_threads};
 use groupcache_cluster::stats::{Count, FreedEntries, Sizes, Stats};
 use groupcache_cluster::view::View;
@@ -140,6 +139,7 @@ impl LocalCache {
     pub(crate) fn new(
         settings: Settings,
         loader: Arc<dyn Loader>,
+        getters: Getters,
         peers: Arc<dyn Peers>,
         leases: Arc<Leases>,
         scale: Scale,
@@ -151,6 +151,7 @@ impl LocalCache {
         let lag = settings.source_lag;
         let effect = PurgeEffect { window, lag, ..PurgeEffect::default() };
         let hasher = simulation::random_state();
+        let loans = GroupLoans::new(&settings);
         Arc::new(LocalCache {
             name: settings.name.clone(),
             scale,
@@ -160,7 +161,7 @@ impl LocalCache {
             state: ArcSwap::from_pointee(GroupState {
                 named: settings.named(true),
                 settings: Arc::new(settings),
-                getters: Getters::of(&*loader),
+                getters,
                 loader,
                 revalidates_since: now,
                 view: None,
@@ -169,7 +170,6 @@ impl LocalCache {
                 previous_rings: PreviousRings::default(),
                 suspended: Arc::default(),
                 cut_off: false,
-                policies: Policies::default(),
                 restriction: None,
                 since: now,
             }),
@@ -190,7 +190,7 @@ impl LocalCache {
             leases,
             tombstones: Arc::new(Tombstones::new(hasher.clone(), &memory.tables)),
             hasher,
-            loans: GroupLoans::default(),
+            loans,
             purge_notifier: OnceLock::new(),
         })
     }
@@ -208,7 +208,7 @@ impl LocalCache {
 
     /// Looks up a key on the fast path.
     #[inline(always)]
-    pub(crate) fn cached<A: FromHit>(&self, key: &[u8], origin: Origin) -> Option<A> {
+    pub(crate) fn cached(&self, key: &[u8], origin: Origin) -> Option<Answer> {
         let state = self.state.load();
         self.cached_at(&state, key, origin, state.lookup_time(origin)?)
     }
@@ -353,7 +353,7 @@ impl LocalCache {
     /// change.
     ///
     /// Entries are retained as far as they fit into the new limits.
-    pub(crate) fn configure(&self, settings: Settings, loader: Arc<dyn Loader>) {
+    pub(crate) fn configure(&self, settings: Settings, loader: Arc<dyn Loader>, getters: Getters) {
         let _guard = self.update_lock.lock();
         let state = self.state.load_full();
         let settings = Settings { mode: state.settings.mode, copies: state.settings.copies, ..settings };
@@ -365,8 +365,7 @@ impl LocalCache {
         } else {
             after(self.leases.clock().now(), LOADER_CHANGE_TIME)
         };
-        let loses_alias = self.loans.note_aliases(&state.settings, &settings, self.leases.clock().now());
-        let getters = Getters::of(&*loader);
+        let ends_loans = self.loans.note_change(&state.settings, &settings, self.leases.clock().now());
         self.replace(state, |state| GroupState {
             named,
             settings,
@@ -375,19 +374,7 @@ impl LocalCache {
             revalidates_since,
             ..state
         });
-        if loses_alias {
-            self.invalidate_loans(&PurgeTarget::Group);
-        }
-    }
-
-    pub(crate) fn set_policies(&self, policies: Policies) {
-        let _guard = self.update_lock.lock();
-        let state = self.state.load_full();
-        let was_leased = state.policies.near_cache == NearCache::Leased;
-        self.replace(state, |state| GroupState { policies, ..state });
-        if policies.near_cache == NearCache::Leased {
-            self.loans.note_enabled();
-        } else if was_leased {
+        if ends_loans {
             self.invalidate_loans(&PurgeTarget::Group);
         }
     }
@@ -487,16 +474,16 @@ impl LocalCache {
 
     /// The fast path for one key. Several keys may share one reading of the clock.
     #[inline(always)]
-    pub(crate) fn cached_at<A: FromHit>(
+    pub(crate) fn cached_at(
         &self,
         state: &GroupState,
         key: &[u8],
         origin: Origin,
         at: LookupTime,
-    ) -> Option<A> {
+    ) -> Option<Answer> {
         let main = &state.caches.main;
         let hash = main.hash(key);
-        let Some((hit, extra)) = state.look_up::<A>(main, hash, key, at) else {
+        let Some((hit, metadata)) = state.look_up(main, hash, key, at) else {
             return self.hot_copy(state, key, origin, at);
         };
         let count = if origin == Origin::Client { Count::MainHits } else { Count::PeerMainHits };
@@ -505,25 +492,19 @@ impl LocalCache {
             self.predictor.note_hit(key, hash, state, &self.recorder.counters);
         }
         // Built last, so that the compiler constructs the entry in place of the return value.
-        Some(A::from_hit(hit.entry(), Source::Main, true, extra))
+        Some(Answer::hit(Item { entry: hit.entry(), metadata }, Source::Main, true))
     }
 
     /// The fast path in the hot cache, which answers only clients (K6).
     #[inline(never)]
-    fn hot_copy<A: FromHit>(
-        &self,
-        state: &GroupState,
-        key: &[u8],
-        origin: Origin,
-        at: LookupTime,
-    ) -> Option<A> {
+    fn hot_copy(&self, state: &GroupState, key: &[u8], origin: Origin, at: LookupTime) -> Option<Answer> {
         if !rules::may_answer_from_hot(origin == Origin::Client) {
             return None;
         }
         let hot = &state.caches.hot;
-        let (hit, extra) = state.look_up::<A>(hot, hot.hash(key), key, at)?;
+        let (hit, metadata) = state.look_up(hot, hot.hash(key), key, at)?;
         self.recorder.count_hit(Count::HotHits, &hit, key, origin);
-        Some(A::from_hit(hit.entry(), Source::Hot, true, extra))
+        Some(Answer::hit(Item { entry: hit.entry(), metadata }, Source::Hot, true))
     }
 
     /// A call about this group to another node.
@@ -717,12 +698,7 @@ impl LocalCache {
 
     /// The current sizes of the group's caches.
     pub(crate) fn sizes(&self) -> Sizes {
-        let cache = self.state.load().caches.clone();
-        let mut sizes = Sizes::default();
-        sizes.main_entries = cache.main.entries();
-        sizes.main_bytes = cache.main.bytes();
-        sizes.hot_entries = cache.hot.entries();
-        sizes.hot_bytes = cache.hot.bytes();
+        let mut sizes = Sizes::of(&self.state.load().caches);
         sizes.flights = (self.load_flights.running() + self.fetch_flights.running()) as u64;
         sizes
     }

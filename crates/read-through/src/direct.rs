@@ -2,8 +2,10 @@
 //!
 //! A write reaches its key's `replica_set`, and all members if `marks` says that another node may have a copy.
 //! `grant_policy` decides which keys are worth that, and `restrict` drops the entries that such writes would miss.
+//! `group_replicas` is how a node drives all that.
 
 pub(crate) mod grant_policy;
+pub(crate) mod group_replicas;
 pub(crate) mod marks;
 pub(crate) mod replica_set;
 pub(crate) mod restrict;

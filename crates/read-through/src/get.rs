@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use groupcache_cluster::activity::recent::Event;
-use groupcache_cluster::answer::{GetError, Origin, ServeError, Served};
+use groupcache_cluster::answer::{Answer, GetError, GetFailure, Origin};
 use groupcache_cluster::stats::Count;
 use groupcache_cluster::{caller, rules, simulation};
 use groupcache_memory::budget::{Budget, Reservation};
@@ -275,7 +275,7 @@ impl Gets {
     }
 
     /// The result of a failed flight. What the source has said about the key itself is never replaced.
-    fn stale_or(&self, error: ServeError, key: &Key, origin: Origin) -> GetResult {
+    fn stale_or(&self, error: GetFailure, key: &Key, origin: Origin) -> GetResult {
         if error.status.is_about_key {
             return Err(error);
         }
@@ -284,7 +284,7 @@ impl Gets {
 
     /// The result for a key that no caller has loaded. A peer is told why, because it may have a getter.
     fn miss_without_getter(&self, origin: Origin) -> (GetResult, Count) {
-        let miss = Served::without_getter(self.cache.leases.clock().now());
+        let miss = Answer::without_getter(self.cache.leases.clock().now());
         let end = count_for_answer(&miss);
         match origin {
             Origin::Client => (Ok(miss), end),

@@ -27,7 +27,7 @@ pub(crate) mod throttle;
 mod transfer;
 
 /// Copies the entries that this node has come to own.
-pub(crate) struct Handoff {
+pub struct Handoff {
     cache: Arc<LocalCache>,
     throttle: OnceLock<Arc<Throttle>>,
     /// The next one replaces it, and it ends with its group.
@@ -52,7 +52,7 @@ impl Handoff {
     }
 
     /// Shares the limits with other groups. It has no effect after the first handoff.
-    pub(crate) fn set_throttle(&self, throttle: Arc<Throttle>) {
+    pub fn set_throttle(&self, throttle: Arc<Throttle>) {
         self.throttle.get_or_init(|| throttle);
     }
 
@@ -75,11 +75,13 @@ impl Handoff {
         *self.latest.lock() = None;
     }
 
-    pub(crate) fn is_running(&self) -> bool {
+    /// True until all donors are done.
+    pub fn is_running(&self) -> bool {
         self.latest.lock().as_ref().is_some_and(|run| !run.status.donors.lock().is_empty())
     }
 
-    pub(crate) fn progress(&self) -> Progress {
+    /// How far the latest handoff has come.
+    pub fn progress(&self) -> Progress {
         self.latest.lock().as_ref().map(|run| *run.status.progress.lock()).unwrap_or_default()
     }
 }

@@ -1,7 +1,5 @@
 //! Diagnostics: reports the hottest keys and explains the state of a single key.
 
-use bytes::Bytes;
-use groupcache_cluster::activity::recent::{KeyRates, MAX_KEY_BYTES};
 use groupcache_cluster::direct::is_small_cluster;
 use groupcache_cluster::explanation::{Explanation, HotKey, LastLoad, NotCached};
 use groupcache_cluster::view::{Place, View};
@@ -15,27 +13,8 @@ use crate::owners::is_mine;
 
 /// The keys with the most Gets, waits and loads.
 pub(crate) fn hot_keys(cache: &LocalCache) -> Vec<HotKey> {
-    let describe = |KeyRates { key, gets, waits, loads }| {
-        let mut key = Bytes::from(key);
-        let is_cut = key.len() > MAX_KEY_BYTES;
-        let known = Key::new(key.clone(), MAX_KEY_BYTES).ok().map(|key| explain(cache, &key));
-        let owner = known.as_ref().and_then(|known| known.owners.first().cloned());
-        let value_bytes = known.and_then(|known| match known.copy {
-            Some(entry) => entry.value().map(<[u8]>::len),
-            None => known.last_load?.result.ok()?,
-        });
-        key.truncate(MAX_KEY_BYTES);
-        let mut hot = HotKey::default();
-        hot.key = key;
-        hot.is_cut = is_cut;
-        hot.gets = gets;
-        hot.waits = waits;
-        hot.loads = loads;
-        hot.owner = owner;
-        hot.value_bytes = value_bytes;
-        hot
-    };
-    cache.recorder.activity.hot_keys(cache.leases.clock().now()).into_iter().map(describe).collect()
+    let rates = cache.recorder.activity.hot_keys(cache.leases.clock().now());
+    rates.into_iter().map(|rates| HotKey::of(rates, |key| explain(cache, key))).collect()
 }
 
 /// What this node knows about a key.

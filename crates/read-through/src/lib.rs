@@ -40,9 +40,10 @@ mod tables;
 mod ttl;
 
 pub use audit::report::audit_report;
+pub use direct::group_replicas::GroupReplicas;
 pub use direct::replica_set::{ReplicaSet, Replication};
-pub use generation::TooManyChanges;
-pub use handoff::source::{leading_items, most_recently_used};
+pub use handoff::Handoff;
+pub use handoff::source::HandoffSource;
 pub use handoff::throttle::Throttle;
 pub use insert_meter::InsertMeter;
 pub use invalidation::purge::{Purged, StoreError};

@@ -1,49 +1,45 @@
-//! [`ReadThrough`], the interface of this crate. It passes each call to the part that does the work.
+//! [`ReadThrough`], the interface of this crate. It passes a call to the part that does the work, or hands that part out.
 
 use std::borrow::Borrow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_cluster::answer::{Answer, GetError, Origin, ServeError, Served};
+use groupcache_cluster::answer::{Answer, GetFailure, Origin};
 use groupcache_cluster::budget::ValueBudget;
 use groupcache_cluster::caller::CallerLoader;
 use groupcache_cluster::direct::PlacementId;
 use groupcache_cluster::explanation::{Explanation, FailedRemove, HotKey};
 use groupcache_cluster::failure::{RemoveError, SetError};
-use groupcache_cluster::handoff::{Page, PageRequest, Progress};
-use groupcache_cluster::hit::FromHit;
-use groupcache_cluster::hit::without_metadata;
-use groupcache_cluster::key_list::KeyList;
 use groupcache_cluster::leases::{Entries, Leases};
-use groupcache_cluster::loader::{LoadError, Loader};
+use groupcache_cluster::loader::Loader;
 use groupcache_cluster::named::GroupName;
-use groupcache_cluster::peer::{FetchCachedRequest, NoPeers, PeerError, Peers, PurgeTarget};
+use groupcache_cluster::new_value::NewValue;
+use groupcache_cluster::peer::{FetchCachedRequest, NoPeers, Peers, PurgeTarget};
 use groupcache_cluster::prediction::Prediction;
 use groupcache_cluster::purges::PurgeNotifier;
 use groupcache_cluster::selector::{RemoveMatchingError, Selector};
-use groupcache_cluster::settings::{Policies, Settings};
+use groupcache_cluster::settings::Settings;
 use groupcache_cluster::stats::{Count, Sizes, Stats};
 use groupcache_cluster::view::View;
 use groupcache_cluster::write_deadlines::WriteDeadlines;
 use groupcache_memory::account::MemoryAccount;
 use groupcache_store::cache::Caches;
-use groupcache_store::metadata::{Item, Metadata};
+use groupcache_store::metadata::Item;
 use groupcache_store::scale::Scale;
 use groupcache_store::value::{IntoKey, Key};
 use tokio::time::Instant;
 
 use crate::audit::Audit;
 use crate::cache::LocalCache;
-use crate::direct::replica_set::{ReplicaSet, Replication};
-use crate::direct::restrict;
+use crate::direct::group_replicas::GroupReplicas;
 use crate::get::Gets;
+use crate::get::getters::Getters;
 use crate::get::history::connect_getters;
 use crate::get::refresh::may_serve_stale;
 use crate::get::{many, peek};
 use crate::handoff::Handoff;
 use crate::handoff::source::HandoffSource;
-use crate::handoff::throttle::Throttle;
 use crate::insert_meter::InsertMeter;
 use crate::invalidation::purge::{Purged, StoreError};
 use crate::invalidation::remove::Removes;
@@ -61,6 +57,7 @@ pub struct ReadThrough {
     cache: Arc<LocalCache>,
     pub(crate) gets: Gets,
     removes: Arc<Removes>,
+    replicas: GroupReplicas,
     handoff: Handoff,
     source: HandoffSource,
 }
@@ -73,22 +70,24 @@ impl std::fmt::Debug for ReadThrough {
 
 impl ReadThrough {
     /// Creates an empty group that reaches other nodes through `peers`. It serves Gets after the first
-    /// [`Self::adopt`].
+    /// [`Self::adopt`]. With `callers`, the loader is that one or wraps it.
     #[must_use]
     pub fn new(
         settings: Settings,
         loader: Arc<dyn Loader>,
+        callers: Option<CallerLoader>,
         peers: Arc<dyn Peers>,
         leases: Arc<Leases>,
         scale: Scale,
         memory: &MemoryAccount,
     ) -> Arc<Self> {
-        let cache = LocalCache::new(settings, loader, peers, leases, scale, memory);
+        let cache = LocalCache::new(settings, loader, Getters::new(callers), peers, leases, scale, memory);
         connect_getters(&cache);
         let removes = Removes::new(cache.clone());
         Arc::new(ReadThrough {
             gets: Gets::new(cache.clone(), Audit::new(cache.clone(), removes.clone())),
             removes,
+            replicas: GroupReplicas::new(cache.clone()),
             handoff: Handoff::new(cache.clone()),
             source: HandoffSource::new(cache.clone()),
             cache,
@@ -100,7 +99,7 @@ impl ReadThrough {
     pub fn alone(settings: Settings, loader: Arc<dyn Loader>) -> Arc<Self> {
         let memory = MemoryAccount::unlimited();
         let group =
-            Self::new(settings, loader, Arc::new(NoPeers), Leases::standalone(), Scale::FULL, &memory);
+            Self::new(settings, loader, None, Arc::new(NoPeers), Leases::standalone(), Scale::FULL, &memory);
         match View::alone("alone") {
             Ok(view) => group.adopt(Arc::new(view)),
             Err(errors) => unreachable!("a membership of one fixed name has no faults: {errors:?}"),
@@ -108,55 +107,28 @@ impl ReadThrough {
         group
     }
 
-    /// Gets one key by `deadline`. The key is a [`Key`] or a string, which is copied only on a miss.
+    /// Continues a Get for which [`Self::cached`] has just returned `None`.
     ///
     /// # Errors
-    /// See [`GetError`]. An invalid string key gives [`LoadError::Failed`].
-    pub async fn get(
-        &self,
-        key: impl IntoKey,
-        origin: Origin,
-        deadline: Instant,
-    ) -> Result<Answer, GetError> {
-        if let Some(answer) = self.cached(key.bytes(), origin) {
-            return Ok(answer);
-        }
-        let key = key.into_key(self.settings().max_key_bytes).map_err(LoadError::invalid_key)?;
-        // Boxed, so that a hit does not reserve space for a large future.
-        without_metadata(Box::pin(self.serve_uncached(key, origin, deadline)).await)
-    }
-
-    /// Continues a Get for which [`Self::serve_cached`] has just returned `None`.
-    ///
-    /// # Errors
-    /// See [`ServeError`].
-    pub async fn serve_uncached(
+    /// See [`GetFailure`].
+    pub async fn get_uncached(
         &self,
         key: Key,
         origin: Origin,
         deadline: Instant,
-    ) -> Result<Served, ServeError> {
+    ) -> Result<Answer, GetFailure> {
         self.gets.serve(key, origin, deadline).await
     }
 
-    /// The fast path: returns a fresh entry that needs no refresh, without waiting or copying. On `None` nothing is
-    /// counted; continue with [`Self::serve_uncached`], which also serves stale entries and starts refreshes.
-    ///
-    /// This is the first cache lookup, and for most Gets the only one.
+    /// The fast path; see `Group::cached`.
     #[must_use]
     pub fn cached(&self, key: &[u8], origin: Origin) -> Option<Answer> {
         self.cache.cached(key, origin)
     }
 
-    /// Like [`Self::cached`], with the value's metadata.
-    #[must_use]
-    pub fn serve_cached(&self, key: &[u8], origin: Origin) -> Option<Served> {
-        self.cache.cached(key, origin)
-    }
-
     /// The cached answer to a Get that was counted already. It may be stale, but starts no refresh.
     #[must_use]
-    pub fn serve_again(&self, key: &[u8], origin: Origin) -> Option<Served> {
+    pub fn cached_again(&self, key: &[u8], origin: Origin) -> Option<Answer> {
         let state = self.cache.state.load();
         let now = self.cache.leases.clock().now();
         let found = state.find(key, origin, now)?;
@@ -165,36 +137,27 @@ impl ReadThrough {
     }
 
     /// Gets several keys, and returns the results of as many leading keys as fit the budget, at least one.
-    pub async fn serve_many<K: Borrow<[u8]> + Sync>(
+    pub async fn get_many<K: Borrow<[u8]> + Sync>(
         &self,
-        keys: impl AsRef<[K]>,
+        keys: &[K],
         origin: Origin,
         deadline: Instant,
         budget: impl ValueBudget,
-    ) -> Vec<Result<Served, ServeError>>
+    ) -> Vec<Result<Answer, GetFailure>>
     where
         for<'k> &'k K: IntoKey,
     {
-        many::serve(&self.gets, keys.as_ref(), origin, deadline, budget).await
+        many::serve(&self.gets, keys, origin, deadline, budget).await
     }
 
-    /// Looks up keys like [`Self::cached`], and passes each hit to `see`, which returns whether to continue. Stops at
-    /// the first key that is not a fast-path hit. Call [`Self::serve_many`] for the remaining keys; if none remain,
-    /// this call counts as the GetMany.
-    ///
-    /// `keys` is a slice of keys or an iterator of byte slices. A slice is faster, because its entries are prefetched.
-    pub fn cached_first<'a, A: FromHit>(
-        &self,
-        keys: impl KeyList<'a>,
-        origin: Origin,
-        see: impl FnMut(A) -> bool,
-    ) {
+    /// Passes the leading hits to `see`; see `Group::cached_first`.
+    pub fn cached_first<K: Borrow<[u8]>>(&self, keys: &[K], origin: Origin, see: impl FnMut(Answer) -> bool) {
         many::see_and_count_hits(&self.cache, keys, origin, see);
     }
 
     /// Answers a peer from the cache alone.
     #[must_use]
-    pub fn serve_cached_to_peer(&self, request: &FetchCachedRequest) -> Vec<Option<Served>> {
+    pub fn cached_for_peer(&self, request: &FetchCachedRequest) -> Vec<Option<Answer>> {
         for key in &request.marked {
             self.cache.mark(key.as_bytes());
         }
@@ -219,11 +182,10 @@ impl ReadThrough {
         self.cache.state.load().getters.loader().cloned()
     }
 
-    /// The current caches, and whether the group's policy lets them be compressed.
+    /// The current caches. A Flush replaces them.
     #[must_use]
-    pub fn compressible_caches(&self) -> (Arc<Caches>, bool) {
-        let state = self.cache.state.load();
-        (state.caches.clone(), state.policies.compression)
+    pub fn caches(&self) -> Arc<Caches> {
+        self.cache.state.load().caches.clone()
     }
 
     /// The current view.
@@ -247,72 +209,46 @@ impl ReadThrough {
     }
 
     /// Replaces the settings and the loader. Entries stay as far as they fit, and a shorter TTL applies to them.
-    pub fn configure(&self, settings: Settings, loader: Arc<dyn Loader>) {
-        let is_shorter = Ttls::of(&settings).any_shorter_than(Ttls::of(&self.settings()));
-        self.cache.configure(settings, loader);
+    pub fn configure(&self, settings: Settings, loader: Arc<dyn Loader>, callers: Option<CallerLoader>) {
+        let former = self.settings();
+        let is_shorter = Ttls::of(&settings).any_shorter_than(Ttls::of(&former));
+        let audits_more = settings.audit_percent > former.audit_percent;
+        self.cache.configure(settings, loader, Getters::new(callers));
         connect_getters(&self.cache);
         if is_shorter {
             ttl::change::cap_entries(self.cache.clone());
         }
-    }
-
-    /// Sets whether the group lends values, keeps zone copies, takes part in direct writes and is audited.
-    pub fn set_policies(&self, policies: Policies) {
-        let audits_more = policies.audit_percent > self.cache.state.load().policies.audit_percent;
-        self.cache.set_policies(policies);
         if audits_more {
             audit::start::sample_cached_entries(self.cache.clone());
         }
     }
 
-    /// True if the group keeps a copy of each key in every zone that reads it.
+    /// Which nodes may cache the group's keys.
     #[must_use]
-    pub fn has_zone_copies(&self) -> bool {
-        self.cache.state.load().has_zone_copies()
+    pub fn replicas(&self) -> &GroupReplicas {
+        &self.replicas
     }
 
-    /// Which nodes the group wants as the replicas of a key.
+    /// Copies the entries that this node has come to own.
     #[must_use]
-    pub fn replication(&self) -> Replication {
-        self.cache.state.load().replication()
+    pub fn handoff(&self) -> &Handoff {
+        &self.handoff
     }
 
-    /// The setting because of which all writes of the group go to all members, if there is one.
+    /// Hands this node's entries to their new owners.
     #[must_use]
-    pub fn broadcast_setting(&self) -> Option<&'static str> {
-        self.cache.state.load().broadcast_setting()
+    pub fn handoff_source(&self) -> &HandoffSource {
+        &self.source
     }
 
-    /// From now on, caches the keys of other replicas only under grants (D2); with `None`, any key again.
-    pub fn set_restriction(&self, replicas: Option<ReplicaSet>) {
-        self.cache.set_restriction(replicas.map(Arc::new));
-    }
-
-    /// Drops the entries and loans that the restriction forbids.
-    pub fn drop_foreign_entries(&self) -> impl Future<Output = ()> + Send + use<> {
-        restrict::drop_foreign_entries(self.cache.clone())
-    }
-
-    /// Marks a key, before a peer that asks for a grant reads it (D2).
-    pub fn mark(&self, key: &[u8]) {
-        self.cache.mark(key);
-    }
-
-    /// Tells purge listeners to forget all keys of the group, because they may have missed direct writes.
-    pub fn flush_listeners(&self) {
-        if self.cache.state.load().restriction.is_some() {
-            self.cache.notify_listeners(&PurgeTarget::Group, Duration::ZERO);
-        }
-    }
-
-    /// Serves a peer like [`Self::serve_many`], but fetches missing keys from their owners. `None` unless this node is
+    /// Serves a peer like [`Self::get_many`], but fetches missing keys from their owners. `None` unless this node is
     /// the zone replica of all keys, and may cache them.
     pub async fn serve_as_zone_replica(
         &self,
         keys: &[Key],
         deadline: Instant,
         budget: impl ValueBudget,
-    ) -> Option<Vec<Result<Served, ServeError>>> {
+    ) -> Option<Vec<Result<Answer, GetFailure>>> {
         {
             let state = self.cache.state.load();
             if !state.may_serve_to(Origin::Peer, self.cache.leases.clock().now())
@@ -331,7 +267,7 @@ impl ReadThrough {
 
     /// Lends an answer that a client has requested under the name or alias `group`, if it is still cached.
     #[must_use]
-    pub fn lend(&self, borrower: &Borrower, group: &str, key: &[u8], answer: &Served) -> Option<Loan> {
+    pub fn lend(&self, borrower: &Borrower, group: &str, key: &[u8], answer: &Answer) -> Option<Loan> {
         loan::lend(&self.cache, borrower, group, key, answer)
     }
 
@@ -435,68 +371,12 @@ impl ReadThrough {
     ///
     /// # Errors
     /// If this node has no membership yet, or the deadline passes. An unreachable owner is not an error.
-    pub async fn serve_without_loading(
+    pub async fn get_without_loading(
         &self,
         key: Key,
         deadline: Instant,
-    ) -> Result<Option<Served>, ServeError> {
-        peek::serve_without_loading(&self.cache, key, deadline).await
-    }
-
-    /// True during a handoff to this node.
-    #[must_use]
-    pub fn is_taking_over(&self) -> bool {
-        self.handoff.is_running()
-    }
-
-    /// True during a handoff to or from this node.
-    #[must_use]
-    pub fn is_in_handoff(&self) -> bool {
-        self.handoff.is_running() || self.source.is_sending()
-    }
-
-    /// How far the latest handoff to this node has come.
-    #[must_use]
-    pub fn handoff_progress(&self) -> Progress {
-        self.handoff.progress()
-    }
-
-    /// Makes handoffs share their limits with those of other groups. Call it before the first [`Self::adopt`].
-    pub fn set_throttle(&self, throttle: Arc<Throttle>) {
-        self.handoff.set_throttle(throttle);
-    }
-
-    /// Lists the next keys that the node `receiver` owns, most used first.
-    ///
-    /// # Errors
-    /// If that node has another ring.
-    pub async fn list_page(&self, receiver: &str, request: PageRequest) -> Result<Page, PeerError> {
-        self.source.list_page(receiver, request).await
-    }
-
-    /// While this node is Draining, waits until the new owners have copied its entries or have stopped asking.
-    pub async fn wait_for_receivers(&self, deadline: Instant) {
-        self.source.wait_for_receivers(deadline).await;
-    }
-
-    /// The key's entry in the main cache, if this node may serve it to peers (K6).
-    #[must_use]
-    pub fn held_item(&self, key: &[u8]) -> Option<Item> {
-        self.source.held_item(key)
-    }
-
-    /// The entries for as many leading keys as fit into one response; `None` if this node may not serve from its cache.
-    #[must_use]
-    pub fn held_items(&self, keys: &[Key]) -> Option<Vec<Option<Item>>> {
-        self.source.held_items(keys)
-    }
-
-    /// Up to `limit` keys in the main cache that `owner` owns, most recently used first; `None` if this node may not
-    /// serve from its cache.
-    ///
-    /// Scans all entries on a blocking thread, while Gets continue.
-    pub async fn keys_owned_by(&self, owner: &str, limit: usize) -> Option<Vec<Key>> {
-        self.source.keys_owned_by(owner, limit).await
+    ) -> Result<Option<Answer>, GetFailure> {
+        peek::get_without_loading(&self.cache, key, deadline).await
     }
 
     /// The keys with the most Gets, waits and loads on this node in the last 30 to 60 seconds, unordered. Includes at
@@ -525,6 +405,11 @@ impl ReadThrough {
         self.cache.recorder.activity.with_notes(|notes| notes.failed_remove.clone())
     }
 
+    /// Purges keys on this node only, including results that are still in flight.
+    pub fn remove_here(&self, what: &PurgeTarget) {
+        self.purge(what, self.settings().purge_timeout, None, false);
+    }
+
     /// Replaces a value on this node only. Returns whether it is cached. The group's TTL applies if it is shorter than
     /// `ttl`.
     ///
@@ -539,11 +424,7 @@ impl ReadThrough {
         }
     }
 
-    /// Invalidates keys on every node by `deadline`. Values loaded later with a source version below `source_version`
-    /// are not cached.
-    ///
-    /// The Remove continues if the caller cancels. It never relies on one that has started earlier, because the source
-    /// may have changed since.
+    /// Invalidates keys on every node; see `Group::remove`.
     ///
     /// # Errors
     /// See [`RemoveError`], which lists every node that may still serve a copy.
@@ -584,13 +465,10 @@ impl ReadThrough {
     ///
     /// # Errors
     /// See [`SetError`].
-    pub async fn set_with_metadata(
+    pub async fn set(
         &self,
         key: Key,
-        value: Bytes,
-        metadata: Metadata,
-        ttl: Option<Duration>,
-        source_version: Option<u64>,
+        NewValue { value, metadata, ttl, source_version }: NewValue,
         deadlines: WriteDeadlines,
     ) -> Result<(), SetError> {
         self.cache.check_size(&key, value.len())?;

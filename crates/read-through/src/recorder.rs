@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use groupcache_cluster::activity::Activity;
 use groupcache_cluster::activity::recent::Event;
-use groupcache_cluster::answer::{GetError, Origin, ServeError, Served, Source};
+use groupcache_cluster::answer::{Answer, GetError, GetFailure, Origin, Source};
 use groupcache_cluster::clock::Clock;
 use groupcache_cluster::explanation::{FailedRemove, LastLoad, NotCached};
 use groupcache_cluster::failure::RemoveError;
@@ -17,7 +17,7 @@ use groupcache_store::value::{Key, Outcome};
 use tokio::time::Instant;
 
 /// The result of a Get.
-pub(crate) type GetResult = Result<Served, ServeError>;
+pub(crate) type GetResult = Result<Answer, GetFailure>;
 
 /// Recorded loader errors are truncated to this length.
 const MAX_FAILURE_CHARS: usize = 200;
@@ -98,7 +98,7 @@ impl Recorder {
         key: &Key,
         hash: u64,
         duration: Option<Duration>,
-        result: Result<&Served, &ServeError>,
+        result: Result<&Answer, &GetFailure>,
         not_kept: Option<NotCached>,
     ) {
         let expires = result.ok().and_then(|answer| answer.entry.expires);
@@ -145,7 +145,7 @@ pub(crate) fn miss_count(origin: Origin) -> Count {
 }
 
 /// The counter for a Get that was answered neither by the fast path nor by joining another Get's flight.
-pub(crate) fn count_for_answer(answer: &Served) -> Count {
+pub(crate) fn count_for_answer(answer: &Answer) -> Count {
     match answer.source {
         Source::Main => Count::LateMainHits,
         Source::Hot => Count::LateHotHits,

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use groupcache_cluster::answer::{Origin, Served, Source};
-use groupcache_cluster::hit::FromHit;
+use groupcache_cluster::answer::{Answer, Origin, Source};
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::loader::Loader;
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::rules;
-use groupcache_cluster::settings::{Policies, QuorumLoss, Settings};
+use groupcache_cluster::settings::{QuorumLoss, Settings};
 use groupcache_cluster::simulation::{Rule, is_off};
 use groupcache_cluster::view::{Place, View};
 use groupcache_store::cache::{Cache, Caches, Hit};
@@ -54,7 +53,6 @@ pub(crate) struct GroupState {
     pub(crate) suspended: Arc<AtomicBool>,
     /// True during a suspension in which the entries are served stale. Removes may have missed them.
     pub(crate) cut_off: bool,
-    pub(crate) policies: Policies,
     /// Set while direct writes may skip this node for the keys of other replicas (D2).
     pub(crate) restriction: Option<Arc<ReplicaSet>>,
     /// The last change of this state or start of a lease. Removes may have skipped this node before it.
@@ -98,7 +96,7 @@ impl GroupState {
     }
 
     pub(crate) fn has_zone_copies(&self) -> bool {
-        self.policies.zone_copies && !self.settings.is_replicated()
+        self.settings.zone_copies && !self.settings.is_replicated()
     }
 
     /// True if this node keeps the key's copy for its zone.
@@ -119,7 +117,7 @@ impl GroupState {
     pub(crate) fn broadcast_setting(&self) -> Option<&'static str> {
         // A partitioned node that serves stale copies needs any key, and a future owner must know of recent purges
         // if the source lags.
-        if self.policies.always_broadcast {
+        if !self.settings.direct_writes {
             Some("invalidation.directWrites: Disabled")
         } else if self.settings.is_replicated() {
             Some("mode: Replicated")
@@ -135,7 +133,7 @@ impl GroupState {
     pub(crate) fn replication(&self) -> Replication {
         if self.broadcast_setting().is_some() {
             Replication::Everywhere
-        } else if self.policies.zone_copies {
+        } else if self.settings.zone_copies {
             Replication::Zones
         } else {
             Replication::Owners
@@ -188,15 +186,15 @@ impl GroupState {
 
     /// The key's entry in one of the caches, if it is a fast-path hit. `hash` is the key's hash in that cache.
     #[inline(always)]
-    pub(crate) fn look_up<A: FromHit>(
+    pub(crate) fn look_up(
         &self,
         cache: &Cache,
         hash: u64,
         key: &[u8],
         at: LookupTime,
-    ) -> Option<(Hit, A::Extra)> {
+    ) -> Option<(Hit, Metadata)> {
         let now = || at.now.unwrap_or_else(|| Timestamp::of(self.leases.clock().now()));
-        cache.get_hashed(hash, key, at.second, now, A::extra)
+        cache.get_hashed(hash, key, at.second, now)
     }
 
     /// The key's entry if it is of any use: fresh ones before stale ones, and hot copies only for clients (K6).
@@ -220,18 +218,18 @@ impl GroupState {
 
     /// The answer with the value of an entry that this state has just found; `None` if it has gone since. A peer that
     /// gets a stale one may answer with it, but keeps no copy, because it has expired.
-    pub(crate) fn answer(&self, found: &FoundEntry, now: Instant) -> Option<Served> {
+    pub(crate) fn answer(&self, found: &FoundEntry, now: Instant) -> Option<Answer> {
         let present = self.cache_of(found).find(found.entry.key.as_bytes(), now)?;
         if !present.freshness.is_expired(now) {
-            return Some(Served::new(present.item(), found.source, true));
+            return Some(Answer::new(present.item(), found.source, true));
         }
         // The caller has decided that a stale entry will do, but only for the one that it has seen.
         let is_same = present.freshness.loaded() == found.entry.freshness.loaded();
-        (is_same && !found.is_fresh(now)).then(|| Served::new(present.item(), Source::Stale, true))
+        (is_same && !found.is_fresh(now)).then(|| Answer::new(present.item(), Source::Stale, true))
     }
 
     /// The key's answer if it is fresh, also if it is due for a refresh.
-    pub(crate) fn fresh_answer(&self, key: &[u8], origin: Origin, now: Instant) -> Option<Served> {
+    pub(crate) fn fresh_answer(&self, key: &[u8], origin: Origin, now: Instant) -> Option<Answer> {
         let found = self.find(key, origin, now)?;
         if found.is_fresh(now) { self.answer(&found, now) } else { None }
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use groupcache_cluster::answer::Origin;
 use groupcache_cluster::clock::Clock;
@@ -17,7 +18,6 @@ use groupcache_cluster::view::View;
 use groupcache_memory::account::MemoryAccount;
 use groupcache_read_through::ReadThrough;
 use groupcache_ring::{Member, Snapshot, Version};
-use groupcache_store::metadata::Metadata;
 use groupcache_store::scale::Scale;
 use groupcache_store::value::Key;
 use parking_lot::Mutex;
@@ -68,6 +68,7 @@ fn start(names: &[&str], peers: Arc<HealthyPeers>, clock: Clock) -> (Arc<ReadThr
     let group = ReadThrough::new(
         Settings::new("g", 1 << 20),
         loader,
+        None,
         peers,
         leases.clone(),
         Scale::FULL,
@@ -111,17 +112,10 @@ async fn set_with_pause(nth: usize, removes: bool) -> Option<bool> {
     });
     let (group, _) = start(&["a"], Arc::default(), clock);
     paused.lock().1 = Some((1 + nth, group.clone()));
-    let set = group.set_with_metadata(
-        key(),
-        "old".into(),
-        Metadata::NONE,
-        None,
-        None,
-        (Instant::now() + LONG).into(),
-    );
+    let set = group.set(key(), Bytes::from("old").into(), (Instant::now() + LONG).into());
     assert_eq!(set.await, Ok(()));
     let was_paused = paused.lock().1.take().is_none();
-    was_paused.then(|| group.serve_cached(key().as_bytes(), Origin::Client).is_some())
+    was_paused.then(|| group.cached(key().as_bytes(), Origin::Client).is_some())
 }
 
 #[tokio::test(start_paused = true)]

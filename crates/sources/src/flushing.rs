@@ -15,7 +15,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 ///
 /// Every node does this, because others may copy values from a node that has not noticed yet.
 pub(crate) fn start_flush(group: Arc<Group>, staleness_bound: Duration) -> JoinSet<()> {
-    group.purge(&PurgeTarget::Group, group.settings().purge_timeout, None, false);
+    if let Some(group) = group.read_through() {
+        group.remove_here(&PurgeTarget::Group);
+    }
     let mut task = JoinSet::new();
     task.spawn(flush(group, staleness_bound));
     task
@@ -24,7 +26,7 @@ pub(crate) fn start_flush(group: Arc<Group>, staleness_bound: Duration) -> JoinS
 async fn flush(group: Arc<Group>, staleness_bound: Duration) {
     // Allow time for the read lease of an unreachable node to expire.
     let timeout = staleness_bound + group.settings().purge_timeout * 4;
-    while let Err(error) = group.flush(Instant::now() + timeout).await {
+    while let Err(error) = group.flush(None, Instant::now() + timeout).await {
         tracing::warn!(group = &*group.settings().name, %error, "outdated values may remain at other nodes");
         sleep(RETRY_INTERVAL).await;
     }

@@ -18,8 +18,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_cluster::loading::Loading;
 use groupcache_group::caller::CallerLoader;
-use groupcache_group::loader::Loader;
 use groupcache_group::value::Key;
 use groupcache_member::configuration::{LoaderKind, LoaderSettings};
 use groupcache_postgres::query::Query;
@@ -116,13 +116,13 @@ impl Loaders {
     }
 
     /// Returns the loader of each group, in the given order. Loaders of other groups are dropped.
-    pub fn make(&self, groups: &[(Arc<str>, CacheLimits, LoaderSettings)]) -> Vec<Arc<dyn Loader>> {
+    pub fn make(&self, groups: &[(Arc<str>, CacheLimits, LoaderSettings)]) -> Vec<Loading> {
         // Creating loaders does not block, so the lock is held only briefly.
         let mut by_group = self.by_group.lock();
         let mut callers = self.callers.lock();
         callers.retain(|name, _| groups.iter().any(|(group, ..)| group == name));
         let mut updated = HashMap::new();
-        let mut loaders: Vec<Arc<dyn Loader>> = Vec::new();
+        let mut loaders: Vec<Loading> = Vec::new();
         for (group, cache_limits, settings) in groups {
             let origin = (*cache_limits, settings.clone());
             let guard = match by_group.remove(group) {
@@ -130,11 +130,11 @@ impl Loaders {
                 _ => self.guard(group, *cache_limits, settings).map(Arc::new),
             };
             let Some(guard) = guard else {
-                loaders.push(callers.entry(Arc::clone(group)).or_default().clone());
+                loaders.push(Loading::by_callers(callers.entry(Arc::clone(group)).or_default().clone()));
                 continue;
             };
             self.metrics.begin(&[group]);
-            loaders.push(Arc::clone(&guard) as Arc<dyn Loader>);
+            loaders.push(Loading::ByLoader(guard.clone()));
             updated.insert(Arc::clone(group), (origin, guard));
         }
         for removed in by_group.keys().filter(|group| !updated.contains_key(*group)) {

@@ -21,7 +21,7 @@ use crate::cache::record::body_bytes;
 use crate::cache::shard::Shards;
 use crate::cache::store::Store;
 use crate::freshness::{AgingPolicy, Freshness};
-use crate::metadata::Item;
+use crate::metadata::{Item, Metadata};
 use crate::scale::Scale;
 use crate::timestamp::Timestamp;
 use crate::value::{Entry, Key, Outcome};
@@ -115,7 +115,7 @@ impl Cache {
     /// use. `now` is called only for entries that expire.
     #[inline]
     pub fn get(&self, key: &[u8], second: u32, now: impl Fn() -> Timestamp) -> Option<Hit> {
-        self.get_with(key, second, now, |_| ()).map(|(hit, ())| hit)
+        self.get_hashed(self.hash(key), key, second, now).map(|(hit, _)| hit)
     }
 
     /// The key's hash in this cache.
@@ -124,28 +124,15 @@ impl Cache {
         self.store.hash(key)
     }
 
-    /// Like [`Cache::get`], and also returns what `read` takes from the entry.
-    #[inline]
-    pub fn get_with<T>(
-        &self,
-        key: &[u8],
-        second: u32,
-        now: impl Fn() -> Timestamp,
-        read: impl FnOnce(&Record<'_>) -> T,
-    ) -> Option<(Hit, T)> {
-        self.get_hashed(self.hash(key), key, second, now, read)
-    }
-
-    /// Like [`Cache::get_with`], for a caller that has the key's [hash](Cache::hash).
+    /// Like [`Cache::get`] with the metadata, for a caller that has the key's [hash](Cache::hash).
     #[inline(always)]
-    pub fn get_hashed<T>(
+    pub fn get_hashed(
         &self,
         hash: u64,
         key: &[u8],
         second: u32,
         now: impl Fn() -> Timestamp,
-        read: impl FnOnce(&Record<'_>) -> T,
-    ) -> Option<(Hit, T)> {
+    ) -> Option<(Hit, Metadata)> {
         // Without a closure, which the compiler would not inline.
         let shard = self.store.lock_shard(hash);
         let (_, entry) = shard.find(hash, key)?;
@@ -158,30 +145,29 @@ impl Cache {
         }
         if entry.is_compressed() {
             let hit = entry.hit();
-            let extra = read(&entry);
+            let metadata = entry.metadata();
             let value = shard.copy_compressed(entry);
             drop(shard);
             self.store.signals.note_hit(key);
-            return Some((self.store.decompress(key, hit, value)?, extra));
+            return Some((self.store.decompress(key, hit, value)?, metadata));
         }
-        Some((entry.hit(), read(&entry)))
+        Some((entry.hit(), entry.metadata()))
     }
 
-    /// Like [`Cache::get_with`] in a cache that neither hides nor compresses entries. Also returns when the entry was
+    /// Like [`Cache::get_hashed`] in a cache that neither hides nor compresses entries. Also returns when the entry was
     /// used before.
     #[inline]
-    pub fn get_with_last_use<T>(
+    pub fn get_with_last_use(
         &self,
         key: &[u8],
         second: u32,
         now: impl Fn() -> Timestamp,
-        read: impl FnOnce(&Record<'_>) -> T,
-    ) -> Option<((Hit, T), u32)> {
+    ) -> Option<((Hit, Metadata), u32)> {
         self.store.read(key, |entry| {
             let used = entry.used();
             entry.header.counter.note(second);
             (entry.freshness().is_plain_hit(&now) && !entry.is_compressed())
-                .then(|| ((entry.hit(), read(entry)), used))
+                .then(|| ((entry.hit(), entry.metadata()), used))
         })
     }
 

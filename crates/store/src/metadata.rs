@@ -198,7 +198,6 @@ impl Metadata {
     }
 
     /// The tags in the form that the store keeps.
-    #[doc(hidden)]
     #[must_use]
     pub fn stored_tags(&self) -> StoredTags<'_> {
         StoredTags(self.encoded())
@@ -238,7 +237,6 @@ impl Metadata {
     }
 
     /// Adds the tags of `other`, as [`Metadata::set_source_tags`] would. If either has unknown tags, so has the result.
-    #[doc(hidden)]
     pub fn inherit_tags(&mut self, other: &Metadata) {
         if self.has_unknown_tags() {
             return;
@@ -337,14 +335,13 @@ impl Metadata {
     }
 
     /// The metadata whose [`Metadata::encoded`] form the store has kept.
-    #[doc(hidden)]
     #[must_use]
     pub fn from_encoded(bytes: Bytes) -> Self {
         Metadata((!bytes.is_empty()).then_some(bytes))
     }
 
+    /// The form that the store keeps.
     #[inline]
-    #[doc(hidden)]
     #[must_use]
     pub fn encoded(&self) -> &[u8] {
         self.0.as_deref().unwrap_or_default()
@@ -446,7 +443,6 @@ fn push_field(encoded: &mut Vec<u8>, number: u8, bytes: &[u8]) {
 }
 
 /// The tags in encoded metadata. Reading them neither validates text nor touches a reference count.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct StoredTags<'a>(pub(crate) &'a [u8]);
 

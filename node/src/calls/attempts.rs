@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use groupcache_group::attempts::version_of_late_purge;
+use groupcache_cluster::new_value::NewValue;
+use groupcache_cluster::rules::version_of_late_purge;
 use groupcache_group::group::GetError;
 use groupcache_group::simulation::{Rule, is_off};
 use groupcache_proto::cache::{self as wire, AttemptOutcome};
 use tokio::time::Instant;
 
 use crate::calls::writes::Writer;
-use crate::calls::{CallError, CallerCalls, NewValue, metadata_with};
+use crate::calls::{CallError, CallerCalls, metadata_with};
 
 /// How a write is treated, given its `Attempt`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

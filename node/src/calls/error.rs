@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use groupcache_group::caller::TokenError;
 use groupcache_group::group::{
-    FillError, GetError, NodeFailure, RemoveError, ServeError, SetError, UpdateError,
+    FillError, GetError, GetFailure, NodeFailure, RemoveError, SetError, UpdateError,
 };
 use groupcache_group::loader::SourceStatus;
 use groupcache_group::operation::AddError;
@@ -60,7 +60,7 @@ pub enum CallError {
     Get(#[from] GetError),
     /// The load failed, and the source has said more than that.
     #[error(transparent)]
-    Source(Box<ServeError>),
+    Source(Box<GetFailure>),
     /// The Get may not load, and there is no fresh entry.
     #[error("the key is not cached, and the request forbids loading it")]
     NotCached,
@@ -167,8 +167,8 @@ impl CallError {
     }
 }
 
-impl From<ServeError> for CallError {
-    fn from(failed: ServeError) -> Self {
+impl From<GetFailure> for CallError {
+    fn from(failed: GetFailure) -> Self {
         if failed.status == SourceStatus::default() {
             failed.error.into()
         } else {

@@ -9,7 +9,7 @@ use futures::FutureExt;
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, MaybeDone, join, maybe_done};
 use groupcache_group::caller::{self, CallerLoader, TokenAction, TokenError, TokenRequest};
-use groupcache_group::group::{GetError, Group, Served};
+use groupcache_group::group::{Answer, GetError, Group};
 use groupcache_group::loader::LoadError;
 use groupcache_group::peer::Call;
 use groupcache_group::value::Key;
@@ -32,7 +32,7 @@ mod attempt;
 mod token;
 
 /// The ordinary Get of a caller that offers to load, which may have its answer already.
-type OwnGet = Pin<Box<MaybeDone<BoxFuture<'static, Result<Served, CallError>>>>>;
+type OwnGet = Pin<Box<MaybeDone<BoxFuture<'static, Result<Answer, CallError>>>>>;
 
 /// A Get whose caller offers to load the key.
 pub(crate) struct LoadingGet {
@@ -51,7 +51,7 @@ pub(crate) struct TokenLifetime {
 }
 
 /// The result of a [`LoadingGet`].
-pub(crate) enum AnswerOrToken<A = (Served, Option<SendPermit>)> {
+pub(crate) enum AnswerOrToken<A = (Answer, Option<SendPermit>)> {
     Answer(A),
     Token(NewToken),
 }
@@ -118,7 +118,7 @@ impl<'a> TokenMiss<'a> {
         if group.is_key_value() {
             return Err(issues_no_tokens(name));
         }
-        let Some(loader) = caller::loader_of(&group) else { return Ok(None) };
+        let Some(loader) = group.caller_loader() else { return Ok(None) };
         // A caller that may not return a result would only block the others.
         calls.allow(Verb::Set, name)?;
         let key = Key::new(request.key.clone(), group.settings().max_key_bytes)?;
@@ -126,7 +126,7 @@ impl<'a> TokenMiss<'a> {
     }
 
     /// Runs an ordinary Get with a getter on offer, until it is answered or that getter is chosen.
-    async fn wait(self, budget: &WorkingMemory) -> Result<AnswerOrToken<Served>, CallError> {
+    async fn wait(self, budget: &WorkingMemory) -> Result<AnswerOrToken<Answer>, CallError> {
         let mut get = Box::pin(maybe_done(self.detached_get()));
         loop {
             let offer =
@@ -156,12 +156,12 @@ impl<'a> TokenMiss<'a> {
     }
 
     /// The Get outlives its call as the holder's place among the waiters, so that the load is not abandoned.
-    fn detached_get(&self) -> BoxFuture<'static, Result<Served, CallError>> {
+    fn detached_get(&self) -> BoxFuture<'static, Result<Answer, CallError>> {
         let calls = self.calls.calls.clone();
         let caller = self.calls.caller;
         let group = self.name.to_owned();
         let key = self.request.key.clone();
-        let deadline = self.request.timing.deadline() + caller::time_for_load(&self.group);
+        let deadline = self.request.timing.deadline() + caller::time_for_load(&self.group.settings());
         let read = Read::Miss(self.admitted);
         async move { Reader::open(calls.of(caller), &group)?.finish(read, key, deadline).await }.boxed()
     }
@@ -171,7 +171,7 @@ impl<'a> TokenMiss<'a> {
         attempt: TokenAttempt,
         get: OwnGet,
         charge: Charge,
-    ) -> Result<AnswerOrToken<Served>, CallError> {
+    ) -> Result<AnswerOrToken<Answer>, CallError> {
         let view = self.calls.calls.groups().view().ok_or(GetError::NotReady)?;
         let token = Token::random(view.me());
         let now = Instant::now();
@@ -193,7 +193,7 @@ impl<'a> TokenMiss<'a> {
 /// is valid, so it needs a charge.
 async fn keep_answer(
     mut get: OwnGet,
-    to_holder: oneshot::Sender<Served>,
+    to_holder: oneshot::Sender<Answer>,
     budget: &WorkingMemory,
 ) -> Option<Charge> {
     get.as_mut().await;
@@ -240,7 +240,7 @@ impl<'a> HeldToken<'a> {
         Ok(HeldToken {
             calls,
             group: Arc::clone(&settings.name),
-            loader: caller::loader_of(&group).ok_or_else(|| issues_no_tokens(name))?,
+            loader: group.caller_loader().ok_or_else(|| issues_no_tokens(name))?,
             key: Key::new(key, settings.max_key_bytes)?,
             token: Token::decode(token).ok_or(TokenError::Foreign)?,
         })
@@ -269,7 +269,7 @@ impl<'a> HeldToken<'a> {
         error: LoadError,
         deadline: Instant,
         unsent: &UnsentResponses,
-    ) -> Result<Option<(Served, Option<SendPermit>)>, CallError> {
+    ) -> Result<Option<(Answer, Option<SendPermit>)>, CallError> {
         let group = Arc::clone(&self.group);
         let reader = Reader::open(self.calls, &group)?;
         let key = self.key.to_bytes();

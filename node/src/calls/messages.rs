@@ -23,10 +23,10 @@ pub(crate) async fn get_with_options(
     }
     let reader = Reader::open(calls, &name)?;
     let group = calls.group(&name)?;
-    if fill_token_wanted && group.is_key_value() {
-        let (result, permit) = reader.get_or_lock(&group, key, timing, unsent).await?;
+    if let Some(group) = group.key_value().filter(|_| fill_token_wanted) {
+        let (result, permit) = reader.get_or_lock(group, key, timing, unsent).await?;
         return match result {
-            GetOrLock::Answer(answer) => Ok((get_response(&answer.into(), calls.calls.now()), permit)),
+            GetOrLock::Answer(answer) => Ok((get_response(&answer, calls.calls.now()), permit)),
             GetOrLock::Turn(lock) => {
                 let token = wire::FillToken {
                     token: lock.token,

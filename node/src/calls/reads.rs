@@ -16,9 +16,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::group::{GetOrLock, Group, Origin, Served, Source};
-use groupcache_group::primary::{self, Summary};
+use groupcache_group::group::{Answer, GetOrLock, Group, Origin, Source};
 use groupcache_group::value::Key;
+use groupcache_key_value::Engine;
+use groupcache_key_value::results::Summary;
 use groupcache_member::response_memory::ReservedBudget;
 use groupcache_memory::refusals::Reason;
 use groupcache_ports::client_queue;
@@ -37,7 +38,7 @@ use crate::traces;
 #[derive(Clone, Debug)]
 pub(crate) enum Read {
     /// It has its answer, and was counted.
-    Hit(Served),
+    Hit(Answer),
     Miss(Admitted),
 }
 
@@ -48,7 +49,7 @@ pub(crate) struct Admitted(());
 /// A hit that waits in a queue.
 pub(crate) enum QueuedHit {
     Kept {
-        hit: Served,
+        hit: Answer,
         _buffer: BufferReservation,
     },
     /// There was no memory for its value.
@@ -87,7 +88,7 @@ impl ReadMode {
 /// The results of the first keys of a multi-key Get, at least one, before a send permit is acquired.
 #[derive(Debug)]
 pub(crate) struct ManyResults {
-    pub(crate) results: Vec<Result<Served, CallError>>,
+    pub(crate) results: Vec<Result<Answer, CallError>>,
     /// The size of their values.
     pub(crate) bytes: usize,
     pub(crate) end: ManyEnd,
@@ -135,8 +136,8 @@ impl OpenGroup {
 
     /// Step 2 for several keys: counts the leading hits, and passes them to `see` while it returns true. The other keys
     /// need [`Reader::admit`].
-    pub(crate) fn begin_many(&self, keys: &[Bytes], see: impl FnMut(Served) -> bool) {
-        self.group.serve_cached_first(keys, self.mode.origin(), see);
+    pub(crate) fn begin_many(&self, keys: &[Bytes], see: impl FnMut(Answer) -> bool) {
+        self.group.cached_first(keys, self.mode.origin(), see);
     }
 }
 
@@ -203,7 +204,7 @@ impl<'a> Reader<'a> {
 
     /// Prepares a hit that cannot be sent now for a queue. It is not shed, but it keeps its value only if there is
     /// memory for that.
-    pub(crate) fn queue_hit(&self, hit: Served, unsent: &UnsentResponses) -> (Admitted, QueuedHit) {
+    pub(crate) fn queue_hit(&self, hit: Answer, unsent: &UnsentResponses) -> (Admitted, QueuedHit) {
         let bytes = hit.bytes();
         let mut buffer = unsent.buffer_reservation(self.name, bytes);
         if !buffer.grow(bytes) {
@@ -221,8 +222,8 @@ impl<'a> Reader<'a> {
     }
 
     /// The lookup of a read whose value was dropped. It was counted before.
-    fn cached_again(&self, key: &[u8]) -> Option<Served> {
-        let hit = self.calls.calls.groups.serve_again(self.name, key, self.mode.origin())?;
+    fn cached_again(&self, key: &[u8]) -> Option<Answer> {
+        let hit = self.calls.calls.groups.cached_again(self.name, key, self.mode.origin())?;
         (hit.source != Source::Stale || self.mode != ReadMode::OnlyIfCached).then_some(hit)
     }
 
@@ -232,7 +233,7 @@ impl<'a> Reader<'a> {
         read: Read,
         key: Bytes,
         deadline: Instant,
-    ) -> Result<Served, CallError> {
+    ) -> Result<Answer, CallError> {
         match read {
             Read::Hit(hit) => Ok(hit),
             Read::Miss(_) => self.serve(key, deadline).await,
@@ -246,7 +247,7 @@ impl<'a> Reader<'a> {
         key: Bytes,
         deadline: Instant,
         unsent: &UnsentResponses,
-    ) -> Result<(Served, Option<SendPermit>), CallError> {
+    ) -> Result<(Answer, Option<SendPermit>), CallError> {
         let first = match read {
             Read::Hit(hit) => Ok(hit),
             Read::Miss(_) => self.serve(key.clone(), deadline).await,
@@ -261,11 +262,11 @@ impl<'a> Reader<'a> {
 
     async fn wait_for_permit(
         &self,
-        first: Served,
+        first: Answer,
         key: Bytes,
         deadline: Instant,
         unsent: &UnsentResponses,
-    ) -> Result<(Served, Option<SendPermit>), CallError> {
+    ) -> Result<(Answer, Option<SendPermit>), CallError> {
         let was_hit = first.is_hit;
         // The token may have been revoked during a wait, and the value may be newer than that.
         let refetch = Refetch {
@@ -278,7 +279,7 @@ impl<'a> Reader<'a> {
                 self.serve(key.clone(), deadline).await
             },
         };
-        let value_bytes = |served: &Served| served.entry.value_bytes();
+        let value_bytes = |served: &Answer| served.entry.value_bytes();
         let (mut served, permit) =
             reserve_for(unsent, self.name, first, value_bytes, deadline, refetch).await?;
         // A read that has waited for a load is a miss, even if it finds that value in the cache later.
@@ -293,7 +294,7 @@ impl<'a> Reader<'a> {
         key: Bytes,
         timing: Timing,
         unsent: &UnsentResponses,
-    ) -> Result<(Served, Option<SendPermit>), CallError> {
+    ) -> Result<(Answer, Option<SendPermit>), CallError> {
         let read = self.begin_once(begun, &key, timing)?;
         self.finish_with_permit(read, key, timing.deadline(), unsent).await
     }
@@ -308,7 +309,7 @@ impl<'a> Reader<'a> {
     /// Steps 2 to 4 in a key-value group, where a miss gives the caller the key's fill lock.
     pub(super) async fn get_or_lock(
         &self,
-        group: &Arc<Group>,
+        group: &Engine,
         key: Bytes,
         timing: Timing,
         unsent: &UnsentResponses,
@@ -322,16 +323,16 @@ impl<'a> Reader<'a> {
         let deadline = timing.deadline();
         let fetch = || async {
             let key = Key::new(key.clone(), group.settings().max_key_bytes)?;
-            Ok::<_, CallError>(group.get_or_lock(key, deadline).await?)
+            Ok::<_, CallError>(group.get_or_lock(&key, deadline).await?)
         };
         let first = match self.begin(&key, timing.timeout)? {
-            Read::Hit(hit) => GetOrLock::Answer(hit.into()),
+            Read::Hit(hit) => GetOrLock::Answer(hit),
             Read::Miss(_) => fetch().await?,
         };
         let refetch = Refetch {
             cached: || {
                 allow()?;
-                Ok(self.cached_again(&key).map(|hit| GetOrLock::Answer(hit.into())))
+                Ok(self.cached_again(&key).map(GetOrLock::Answer))
             },
             fetch: || async {
                 allow()?;
@@ -360,11 +361,11 @@ impl<'a> Reader<'a> {
             return Ok(Summary::of(&hit.entry, self.calls.calls.now()));
         }
         let group = self.calls.group(self.name)?;
-        if !group.is_key_value() {
+        let Some(group) = group.key_value() else {
             return Ok(Summary::of(&self.serve(key, deadline).await?.entry, self.calls.calls.now()));
-        }
+        };
         let key = Key::new(key, group.settings().max_key_bytes)?;
-        call_result(Box::pin(timeout_at(deadline, primary::summarize(&group, &key, deadline))).await)
+        call_result(Box::pin(timeout_at(deadline, group.summarize(&key, deadline))).await)
     }
 
     /// Gets several keys and acquires one send permit for all of them. Returns one result per key, in request order.
@@ -374,7 +375,7 @@ impl<'a> Reader<'a> {
         keys: &[Bytes],
         deadline: Instant,
         unsent: &UnsentResponses,
-    ) -> Result<(Vec<Result<Served, CallError>>, Option<SendPermit>), CallError> {
+    ) -> Result<(Vec<Result<Answer, CallError>>, Option<SendPermit>), CallError> {
         let mut needed = 0;
         loop {
             let mut buffer = wait_for_buffer(unsent, self.name, needed, MAX_MANY_BYTES, deadline).await?;
@@ -395,7 +396,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The results of the keys that do not fit into the response.
-    fn too_large(&self, keys: &[Bytes]) -> Result<Vec<Result<Served, CallError>>, CallError> {
+    fn too_large(&self, keys: &[Bytes]) -> Result<Vec<Result<Answer, CallError>>, CallError> {
         self.calls.count_if_refused(&CallError::TooLarge);
         let limit = self.calls.group(self.name)?.settings().max_key_bytes;
         let error =
@@ -418,8 +419,8 @@ impl<'a> Reader<'a> {
         let invalid = keys.iter().map_while(|key| Key::check(key.borrow(), limit).err());
         let mut results: Vec<_> = invalid.map(|error| Err(error.into())).collect();
         let rest = &keys[results.len()..];
-        let answers = group.serve_many(rest, Origin::Client, deadline, ReservedBudget(buffer)).await;
-        let bytes = answers.iter().flatten().map(Served::bytes).sum();
+        let answers = group.get_many(rest, Origin::Client, deadline, ReservedBudget(buffer)).await;
+        let bytes = answers.iter().flatten().map(Answer::bytes).sum();
         for (key, answer) in rest.iter().zip(answers) {
             results.push(answer.or_else(|error| {
                 Key::check(key.borrow(), limit)?;
@@ -439,31 +440,31 @@ impl<'a> Reader<'a> {
     }
 
     #[inline(always)]
-    fn cached(&self, key: &[u8]) -> Option<Served> {
+    fn cached(&self, key: &[u8]) -> Option<Answer> {
         match self.resolved {
-            Some(group) => group.serve_cached(key, self.mode.origin()),
-            None => self.calls.calls.groups.serve_cached(self.name, key, self.mode.origin()),
+            Some(group) => group.cached(key, self.mode.origin()),
+            None => self.calls.calls.groups.cached(self.name, key, self.mode.origin()),
         }
     }
 
     /// Serves an admitted read by its deadline. The waits are boxed, so that the future of a hit is small.
-    async fn serve(&self, key: Bytes, deadline: Instant) -> Result<Served, CallError> {
+    async fn serve(&self, key: Bytes, deadline: Instant) -> Result<Answer, CallError> {
         let group = self.calls.group(self.name)?;
         // The key may have been cached while the read was queued.
-        if let Some(hit) = group.serve_cached(&key, self.mode.origin()) {
+        if let Some(hit) = group.cached(&key, self.mode.origin()) {
             return Ok(hit);
         }
         let key = Key::new(key, group.settings().max_key_bytes)?;
         if self.mode == ReadMode::OnlyIfCached {
-            let found = Box::pin(timeout_at(deadline, group.serve_without_loading(key, deadline))).await;
+            let found = Box::pin(timeout_at(deadline, group.get_without_loading(key, deadline))).await;
             return call_result(found)?.ok_or(CallError::NotCached);
         }
         if !group.is_key_value() {
             // Each wait of a read-through group ends by the deadline, so a second timer would only cost time.
-            return Ok(Box::pin(group.serve_uncached(key, self.mode.origin(), deadline)).await?);
+            return Ok(Box::pin(group.get_uncached(key, self.mode.origin(), deadline)).await?);
         }
         call_result(
-            Box::pin(timeout_at(deadline, group.serve_uncached(key, self.mode.origin(), deadline))).await,
+            Box::pin(timeout_at(deadline, group.get_uncached(key, self.mode.origin(), deadline))).await,
         )
     }
 }
@@ -472,7 +473,6 @@ impl<'a> Reader<'a> {
 mod tests {
     use std::pin::pin;
 
-    use groupcache_group::group::Answer;
     use groupcache_group::groups::Groups;
     use groupcache_group::leases::Leases;
     use groupcache_group::peer::NoPeers;
@@ -507,7 +507,7 @@ mod tests {
 
         let outcome = Outcome::Value(vec![0; MEMORY / 5 * 2].into());
         let entry = Entry { outcome, loaded: Instant::now(), expires: None, source_version: None };
-        let hit = Read::Hit(Answer { entry, source: Source::Loader, keep: true }.into());
+        let hit = Read::Hit(Answer::new(entry.into(), Source::Loader, true));
         let reader = Reader::open(calls.of(None), "g").unwrap();
         let mut read =
             pin!(reader.finish_with_permit(hit, "k".into(), Timing::now(None).deadline(), &unsent));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_group::caller::TokenError;
-use groupcache_group::group::{FillError, GetError, ServeError, Served, Source};
+use groupcache_group::group::{Answer, FillError, GetError, GetFailure, Source};
 use groupcache_group::loader::LoadError;
 use groupcache_group::value::Outcome;
 use groupcache_member::wire::millis;
@@ -154,7 +154,7 @@ fn get_codes(error: &GetError) -> (Code, u16, Reason, &'static str) {
 
 /// Like [`get_codes`], with the HTTP status that is closest to what the source said. The reason stays `LOADER_FAILED`:
 /// by it, clients of all releases tell the source's codes from the node's.
-fn source_codes(ServeError { error, status: said, .. }: &ServeError) -> (Code, u16, Reason, &'static str) {
+fn source_codes(GetFailure { error, status: said, .. }: &GetFailure) -> (Code, u16, Reason, &'static str) {
     let (code, usual, reason, title) = get_codes(error);
     let status = match (said.is_about_key, said.http_status, code) {
         (false, Some(429), _) if said.retry_after.is_some() => 429,
@@ -281,7 +281,7 @@ pub fn failure(error: &CallError) -> cache::Failure {
 /// Builds the response to a Get. Here and below, `now` must come from the groups' clock: entry timestamps refer to that
 /// clock, which keeps running while the host is suspended.
 #[must_use]
-pub fn get_response(answer: &Served, now: Instant) -> cache::GetResponse {
+pub fn get_response(answer: &Answer, now: Instant) -> cache::GetResponse {
     let outcome = match &answer.entry.outcome {
         Outcome::Value(value) => get_response::Outcome::Value(value.clone()),
         Outcome::NotFound => get_response::Outcome::NotFound(cache::NotFound {}),
@@ -290,7 +290,7 @@ pub fn get_response(answer: &Served, now: Instant) -> cache::GetResponse {
 }
 
 /// The response without its outcome.
-pub(crate) fn response_metadata(answer: &Served, now: Instant) -> cache::GetResponse {
+pub(crate) fn response_metadata(answer: &Answer, now: Instant) -> cache::GetResponse {
     let entry = &answer.entry;
     let source = match answer.source {
         Source::Main => cache::Source::Main,
@@ -314,7 +314,7 @@ pub(crate) fn response_metadata(answer: &Served, now: Instant) -> cache::GetResp
 
 /// The result for one key of a GetMany.
 #[must_use]
-pub fn key_result(result: Result<Served, CallError>, now: Instant) -> cache::KeyResult {
+pub fn key_result(result: Result<Answer, CallError>, now: Instant) -> cache::KeyResult {
     let result = match result {
         Ok(answer) => key_result::Result::Response(get_response(&answer, now)),
         Err(error) => key_result::Result::Failure(failure(&error)),

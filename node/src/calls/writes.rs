@@ -11,20 +11,25 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use groupcache_group::attempts::{self, Removed, WriteDeadlines};
+use groupcache_cluster::new_value::NewValue;
+use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::rules::version_of_late_purge;
+use groupcache_cluster::write_deadlines::WriteDeadlines;
 use groupcache_group::group::{FillError, Group, Update};
 use groupcache_group::metadata::Metadata;
 use groupcache_group::operation::{Action, Operation};
-use groupcache_group::primary::{self, Applied, Decided, Program, Returning};
 use groupcache_group::replica::Filling;
 use groupcache_group::selector::{RemoveMatchingError, Selector};
 use groupcache_group::value::{Entry, Key, Outcome};
+use groupcache_key_value::program::{Decided, Program};
+use groupcache_key_value::results::{Applied, Removed, Returning};
 use groupcache_member::configuration::MAX_KEY_BYTES;
 use groupcache_ports::deadlines;
+use groupcache_read_through::ReadThrough;
 use tokio::time::{Instant, timeout_at};
 
 use crate::access::rules::Verb;
-use crate::calls::{CallError, CallerCalls, NewValue, call_result, check_key_count};
+use crate::calls::{CallError, CallerCalls, call_result, check_key_count};
 
 /// Extra time past the deadline for a Remove to report which nodes have not acknowledged.
 const DEADLINE_GRACE: Duration = Duration::from_millis(10);
@@ -66,7 +71,7 @@ impl<'a> Writer<'a> {
         let group = self.open(Verb::Remove)?;
         let keys = keys_to_remove(keys)?;
         check_version(&group, source_version)?;
-        run(deadline, attempts::remove(&group, keys, source_version, self.deadlines(deadline))).await
+        run(deadline, group.remove(keys, source_version, self.deadlines(deadline))).await
     }
 
     /// Removes keys and returns how many of them existed. In a read-through group every key counts, because nodes do
@@ -77,8 +82,12 @@ impl<'a> Writer<'a> {
         deadline: Instant,
     ) -> Result<usize, CallError> {
         let group = self.open(Verb::Remove)?;
-        let keys = keys_to_remove(keys)?;
-        run(deadline, group.remove_and_count(keys, deadline)).await
+        let mut keys = keys_to_remove(keys)?;
+        if group.is_key_value() {
+            keys.sort_unstable();
+            keys.dedup();
+        }
+        Ok(run(deadline, group.remove(keys, None, deadline)).await?.existed)
     }
 
     /// Removes a key whose new value is not stored, with the permission that would have replaced it.
@@ -90,16 +99,15 @@ impl<'a> Writer<'a> {
     ) -> Result<(), CallError> {
         let group = self.open(Verb::Set)?;
         let keys = keys_to_remove(vec![key])?;
-        run(deadline, group.remove(keys, source_version, deadline)).await
+        run(deadline, group.remove(keys, source_version, deadline)).await.map(drop)
     }
 
     /// What remains of a Set whose caller has left: a read-through group loses the old value. A key-value group is left
     /// alone, because the key may hold a newer value that exists nowhere else.
     pub(crate) async fn abandon_set(&self, key: Bytes) {
         if self.calls.group(self.name).is_ok_and(|group| !group.is_key_value())
-            && let Err(error) = self
-                .remove_outdated(key, attempts::version_of_late_purge(None), deadlines::deadline(None))
-                .await
+            && let Err(error) =
+                self.remove_outdated(key, version_of_late_purge(None), deadlines::deadline(None)).await
         {
             tracing::debug!(%error, "the key of an abandoned Set could not be invalidated");
         }
@@ -120,21 +128,15 @@ impl<'a> Writer<'a> {
     /// Removes every key from every node.
     pub(crate) async fn flush(&self, deadline: Instant) -> Result<(), CallError> {
         let group = self.flushable()?;
-        run(deadline, attempts::flush(&group, self.implied_version, self.deadlines(deadline))).await
+        run(deadline, group.flush(self.implied_version, self.deadlines(deadline))).await
     }
 
     /// Stores a value on the key's owner and invalidates older values on every node.
-    pub(crate) async fn set(
-        &self,
-        key: Bytes,
-        NewValue { value, metadata, ttl, source_version }: NewValue,
-        deadline: Instant,
-    ) -> Result<(), CallError> {
+    pub(crate) async fn set(&self, key: Bytes, value: NewValue, deadline: Instant) -> Result<(), CallError> {
         let (group, key) = self.open_key(Verb::Set, key)?;
-        check_version(&group, source_version)?;
-        check_tags(&group, &metadata)?;
-        let deadlines = self.deadlines(deadline);
-        let set = attempts::set(&group, key, value, metadata, ttl, source_version, deadlines);
+        check_version(&group, value.source_version)?;
+        check_tags(&group, &value.metadata)?;
+        let set = group.set(key, value, self.deadlines(deadline));
         run(deadline, set).await.inspect_err(|error| self.calls.count_if_refused(error))
     }
 
@@ -151,7 +153,7 @@ impl<'a> Writer<'a> {
         check_tags(&group, &metadata)?;
         let metadata = matches!(operation.action, Action::Store(..)).then_some(metadata);
         let deadlines = self.deadlines(deadline);
-        let applied = primary::apply(&group, key, operation.clone(), metadata, returning, deadlines);
+        let applied = group.for_updates()?.apply(&key, operation.clone(), metadata, returning, deadlines);
         Ok(run(deadline, applied).await.inspect_err(|error| self.calls.count_if_refused(error))??)
     }
 
@@ -164,9 +166,10 @@ impl<'a> Writer<'a> {
         deadline: Instant,
     ) -> Result<(), CallError> {
         let (group, key) = self.open_key(Verb::Set, key)?;
+        let group = group.key_value().ok_or(CallError::Fill(FillError::Foreign))?;
         let filled = async {
             let result = match fill {
-                Fill::Extend => group.extend_fill_lock(key, token, deadline).await,
+                Fill::Extend => group.extend_fill_lock(&key, &token, deadline).await,
                 Fill::Finish { outcome, ttl } => {
                     group.fill(Filling { key, token, outcome, ttl }, deadline).await
                 }
@@ -182,16 +185,14 @@ impl<'a> Writer<'a> {
     /// Removes keys from this node only.
     pub(crate) fn remove_here(&self, keys: Vec<Bytes>) -> Result<(), CallError> {
         let group = self.open(Verb::Remove)?;
-        self.check_read_through(&group)?;
-        group.remove_here(keys_to_remove(keys)?);
+        self.read_through(&group)?.remove_here(&PurgeTarget::Keys(keys_to_remove(keys)?.into()));
         Ok(())
     }
 
     /// Stores a value on this node if it owns the key. The group's TTL caps `ttl`.
     pub(crate) fn set_here(&self, key: Bytes, value: Bytes, ttl: Option<Duration>) -> Result<(), CallError> {
         let (group, key) = self.settable(key, &value)?;
-        self.check_read_through(&group)?;
-        group.set_here(&key, value, ttl);
+        self.read_through(&group)?.set_here(&key, value, ttl);
         Ok(())
     }
 
@@ -255,12 +256,9 @@ impl<'a> Writer<'a> {
     }
 
     /// Rejects key-value groups: a write to only one node would make the replicas diverge permanently.
-    fn check_read_through(&self, group: &Group) -> Result<(), CallError> {
-        if group.is_key_value() {
-            let text = "is a key-value group, which Go processes cannot write to: Set and Remove its keys through the API of the nodes";
-            return Err(CallError::Invalid(format!("group {:?} {text}", self.name)));
-        }
-        Ok(())
+    fn read_through<'g>(&self, group: &'g Group) -> Result<&'g Arc<ReadThrough>, CallError> {
+        let text = "is a key-value group, which Go processes cannot write to: Set and Remove its keys through the API of the nodes";
+        group.read_through().ok_or_else(|| CallError::Invalid(format!("group {:?} {text}", self.name)))
     }
 }
 
@@ -272,7 +270,7 @@ pub(crate) async fn update<T>(
     decide: impl FnMut(Option<&Entry>) -> (Update, T),
     deadline: Instant,
 ) -> Result<Decided<T>, CallError> {
-    run(deadline, primary::update(group, key, program, decide, deadline)).await
+    run(deadline, group.for_updates()?.update(&key, program, decide, deadline)).await
 }
 
 /// Ends by the deadline even if the group does not. As an `async fn`, it would hold the large `write` twice.

@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 use axum::body::Body;
 use bytes::{Buf, Bytes};
 use futures::future::BoxFuture;
-use groupcache_group::group::Served;
+use groupcache_group::group::Answer;
 use groupcache_ports::client_queue::Flooding;
 use groupcache_ports::connection::Connection;
 use groupcache_ports::deadlines::{self, GRPC_TIMEOUT, Timing, is_grpc};
@@ -55,7 +55,7 @@ static HTTP_HEADERS: [HeaderName; 6] = [
 /// What the fast path has found out about a Get.
 enum Lookup {
     /// It is answered here.
-    SmallHit(Served),
+    SmallHit(Answer),
     Shed,
     /// It continues elsewhere.
     Begun {
@@ -222,7 +222,7 @@ impl CachedKeys {
         Some((lookup, flooding))
     }
 
-    fn http_response(&self, hit: &Served, headers: &HeaderMap) -> Response<SmallBody> {
+    fn http_response(&self, hit: &Answer, headers: &HeaderMap) -> Response<SmallBody> {
         let response = match vary::check(self.calls.access(), hit, vary::names_and_values(headers)) {
             Ok(()) => KeyResponse::new(hit, self.calls.now(), headers).build(),
             Err(error) => error_response_in_memory(&error),

@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use groupcache_group::group::{Answer, Served, Source};
+use groupcache_group::group::{Answer, Source};
 use groupcache_group::loader::LoadError;
 use groupcache_group::peer::{FetchOutcome, PeerError};
 use groupcache_group::value::{Entry, Outcome};
@@ -29,7 +29,7 @@ const MAX_QUOTE_BYTES: usize = 256;
 
 /// Go processes pass on no tags, and a hot copy may outlive its owner's place in the ring.
 fn found(entry: Entry, keep: bool) -> FetchOutcome {
-    let mut served = Served::from(Answer { entry, source: Source::Peer, keep });
+    let mut served = Answer { is_hit: false, ..Answer::new(entry.into(), Source::Peer, keep) };
     served.metadata.set_unknown_tags();
     FetchOutcome::Found(served)
 }

@@ -16,7 +16,7 @@ use axum::extract::State;
 use axum::response::Response;
 use bytes::Bytes;
 use futures::stream;
-use groupcache_group::group::{GetError, Served};
+use groupcache_group::group::{Answer, GetError};
 use groupcache_group::value::Outcome;
 use groupcache_member::cluster::MAX_KEYS;
 use groupcache_member::configuration::MAX_KEY_BYTES;
@@ -130,7 +130,7 @@ impl GoPeerServer {
     }
 
     /// The response with a value, encoded as the libraries do it. The value is not copied into the message.
-    fn value_response(&self, answer: &Served, permit: Option<SendPermit>) -> Response {
+    fn value_response(&self, answer: &Answer, permit: Option<SendPermit>) -> Response {
         let Outcome::Value(value) = &answer.entry.outcome else {
             return text_response(StatusCode::NOT_FOUND, "the loader has no such key");
         };

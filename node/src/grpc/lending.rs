@@ -5,7 +5,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::group::{Group, Served};
+use groupcache_group::group::{Answer, Group};
 use groupcache_group::lending::{self, Borrower, Copies, Invalidation, Notices, Renewal};
 use groupcache_group::peer::{LeaseSecret, PurgeTarget, Resume};
 use groupcache_group::simulation::{Rule, is_off};
@@ -61,7 +61,7 @@ impl StreamLease {
         group: &Group,
         name: &str,
         key: &[u8],
-        answer: &Served,
+        answer: &Answer,
         call_id: u64,
         index: usize,
     ) {
@@ -70,7 +70,8 @@ impl StreamLease {
         if state.tag_bytes + tag_bytes > MAX_TAG_BYTES {
             return;
         }
-        let Some(loan) = lending::lend(group, &state.borrower, name, key, answer) else { return };
+        let Some(group) = group.read_through() else { return };
+        let Some(loan) = group.lend(&state.borrower, name, key, answer) else { return };
         state.tag_bytes += tag_bytes;
         state.loans.push(wire::Loan {
             call_id,

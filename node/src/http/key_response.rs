@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use groupcache_group::group::{Served, Source};
+use groupcache_group::group::{Answer, Source};
 use groupcache_group::value::Outcome;
 use groupcache_ports::http1_messages::Responses;
 use http::header::{
@@ -41,7 +41,7 @@ static NO_BODY: Bytes = Bytes::new();
 
 /// The value or a range of it, 304 if the client has it, or 404 or 410 if there is no such key.
 pub(crate) struct KeyResponse<'a> {
-    answer: &'a Served,
+    answer: &'a Answer,
     now: Instant,
     pub(crate) status: StatusCode,
     selection: Selection,
@@ -59,7 +59,7 @@ enum HeaderText<'a> {
 
 impl<'a> KeyResponse<'a> {
     /// The response to a request with these headers.
-    pub(crate) fn new(answer: &'a Served, now: Instant, headers: &HeaderMap) -> Self {
+    pub(crate) fn new(answer: &'a Answer, now: Instant, headers: &HeaderMap) -> Self {
         let Outcome::Value(value) = &answer.entry.outcome else {
             return KeyResponse {
                 answer,
@@ -126,7 +126,7 @@ impl<'a> KeyResponse<'a> {
 
     /// False for a value that is private, or is loaded without a lifetime or validators.
     fn is_storable(&self) -> bool {
-        let Served { is_hit, entry, metadata, .. } = self.answer;
+        let Answer { is_hit, entry, metadata, .. } = self.answer;
         *is_hit
             || entry.expires.is_none_or(|expires| expires > self.now)
             || (metadata.has_validators() && !metadata.is_private())
@@ -176,7 +176,7 @@ impl<'a> KeyResponse<'a> {
 }
 
 /// The response for "no such key".
-fn without_value(answer: &Served) -> &'static Response<Bytes> {
+fn without_value(answer: &Answer) -> &'static Response<Bytes> {
     if answer.lacks_getter {
         &NO_GETTER
     } else if answer.metadata.http_status() == Some(410) {
@@ -206,7 +206,7 @@ fn put_number(text: &mut BytesMut, number: u64) {
 }
 
 /// Writes the value of the `Cache-Status` header: hit or miss, and the remaining TTL. The cluster is one cache.
-fn put_cache_status(text: &mut BytesMut, answer: &Served, now: Instant) {
+fn put_cache_status(text: &mut BytesMut, answer: &Answer, now: Instant) {
     text.put_slice(if answer.is_hit { &b"groupcache; hit"[..] } else { b"groupcache; fwd=miss" });
     let Some(expires) = answer.entry.expires else { return };
     if answer.source == Source::Stale {

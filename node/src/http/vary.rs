@@ -1,6 +1,6 @@
 //! Refuses a GET with a header for which the source might have given another answer, because the source never sees it.
 
-use groupcache_group::group::Served;
+use groupcache_group::group::Answer;
 use groupcache_sources::loaders::vary::depends_on;
 use http::HeaderMap;
 
@@ -12,7 +12,7 @@ use crate::calls::CallError;
 #[inline]
 pub(crate) fn check<'a>(
     access: &Access,
-    answer: &Served,
+    answer: &Answer,
     headers: impl Iterator<Item = (&'a str, &'a [u8])>,
 ) -> Result<(), CallError> {
     if answer.metadata.vary().is_none() {

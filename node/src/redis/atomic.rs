@@ -7,8 +7,8 @@
 use std::sync::Arc;
 
 use groupcache_group::group::{GetError, Update};
-use groupcache_group::primary::{Decided, Program};
 use groupcache_group::value::Entry;
+use groupcache_key_value::program::{Decided, Program};
 use groupcache_memory::working_memory::{Purpose, WorkingMemory};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};

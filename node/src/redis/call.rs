@@ -9,11 +9,12 @@ use ahash::AHasher;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Either, try_join_all};
-use groupcache_group::group::{Served, Update};
+use groupcache_group::group::{Answer, Update};
 use groupcache_group::metadata::Metadata;
 use groupcache_group::operation::{Action, Operation};
-use groupcache_group::primary::{Applied, Decided, Program, Returning, Summary};
 use groupcache_group::value::Entry;
+use groupcache_key_value::program::{Decided, Program};
+use groupcache_key_value::results::{Applied, Returning, Summary};
 use groupcache_member::cluster::MAX_KEYS;
 use groupcache_memory::refusals::Reason;
 use groupcache_ports::deadlines;
@@ -306,7 +307,7 @@ impl Call {
     pub(super) async fn answers<T: Default>(
         &self,
         keys: &[Bytes],
-        add: impl Fn(&mut T, &[Bytes], Vec<Served>),
+        add: impl Fn(&mut T, &[Bytes], Vec<Answer>),
     ) -> Result<(T, usize, Vec<BufferReservation>), Failure> {
         let Connection { server, unsent, .. } = &*self.connection;
         let max_bytes = server.max_transaction_bytes;
@@ -357,7 +358,7 @@ impl Call {
         keys: &'k [Bytes],
         admitted: &mut AdmittedGroups<'k>,
         buffer: &mut BufferReservation,
-    ) -> Result<(Vec<Served>, ManyEnd), CallError> {
+    ) -> Result<(Vec<Answer>, ManyEnd), CallError> {
         let ([name], None, true) = (keys, &self.draft, admitted.is_empty()) else {
             return self.read(keys, admitted, |answer| answer, Some(buffer)).await;
         };
@@ -406,7 +407,7 @@ impl Call {
             |(group, ..): &GroupKeys<'_>| groups.get(&**group).is_some_and(|group| group.is_key_value());
         // Loads are batched.
         if self.draft.is_some() || !self.by_group(keys)?.iter().all(is_key_value) {
-            let length = |answer: Served| answer.entry.value().map(<[u8]>::len);
+            let length = |answer: Answer| answer.entry.value().map(<[u8]>::len);
             let (lengths, _) = self.read(keys, &mut Vec::new(), length, None).await?;
             return Ok(lengths);
         }
@@ -454,7 +455,7 @@ impl Call {
         &self,
         names: &'k [Bytes],
         admitted_groups: &mut AdmittedGroups<'k>,
-        see: impl Fn(Served) -> T,
+        see: impl Fn(Answer) -> T,
         mut kept: Option<&mut BufferReservation>,
     ) -> Result<(Vec<T>, ManyEnd), CallError> {
         if let Some(draft) = self.draft_for(&[Verb::Get])? {
@@ -524,7 +525,7 @@ impl Call {
     /// The keys whose values the client may keep, and until when; none if it does not track keys.
     pub(super) fn copies<'k>(
         &self,
-        read: impl IntoIterator<Item = (&'k Bytes, &'k Served)>,
+        read: impl IntoIterator<Item = (&'k Bytes, &'k Answer)>,
     ) -> Vec<(TrackedName, Instant)> {
         if !self.tracks {
             return Vec::new();

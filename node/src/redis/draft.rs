@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use groupcache_group::group::{Answer, Expiry, Served, Settings, Source, Update};
+use groupcache_group::group::{Answer, Expiry, Settings, Source, Update};
 use groupcache_group::value::{Entry, Outcome};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -34,12 +34,12 @@ impl Draft {
     }
 
     /// What a Get would answer.
-    pub(super) fn answer(&self) -> Served {
+    pub(super) fn answer(&self) -> Answer {
         let entry = self.state.lock().0.clone().unwrap_or_else(|| self.entry(Outcome::NotFound, None));
-        Answer { entry, source: Source::Main, keep: false }.into()
+        Answer::new(entry.into(), Source::Main, false)
     }
 
-    /// As [`Group::update`](groupcache_group::group::Group::update).
+    /// As [`Engine::update`](groupcache_key_value::Engine::update).
     ///
     /// # Errors
     /// If the new value is too large.

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use groupcache_cluster::loading::Loading;
 use groupcache_group::group::{Origin, Settings};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::Leases;
-use groupcache_group::loader::NoLoader;
 use groupcache_group::peer::{
     Answer, Call, KeyValueAnswer, KeyValueRequest, PeerError, Peers, Reply, Request, with_deadline,
 };
@@ -53,7 +53,7 @@ pub(crate) fn decode(bytes: &[u8]) -> bool {
     sequence::run(Box::pin(async {
         let response = Bytes::copy_from_slice(sequence::messages(bytes).last().unwrap_or_default());
         let groups = Groups::new(Arc::new(FixedResponse(response)), Leases::standalone());
-        groups.configure(vec![(settings(), Arc::new(NoLoader))]);
+        groups.configure(vec![(settings(), Loading::None)]);
         groups.adopt(Arc::new(View::alone("a").expect("the name is valid")));
         let id = instance(&groups).await;
 
@@ -100,6 +100,6 @@ async fn instance(groups: &Groups) -> Vec<u8> {
 async fn call_as_client(groups: &Groups) {
     let group = groups.get("g").expect("the group is configured");
     let key = Key::new("k", 1).expect("the key is valid");
-    let _ = group.serve(key.clone(), Origin::Client, Instant::now() + DEADLINE).await;
-    let _ = group.set(key, Bytes::from_static(b"1"), None, None, Instant::now() + DEADLINE).await;
+    let _ = group.get(key.clone(), Origin::Client, Instant::now() + DEADLINE).await;
+    let _ = group.set(key, Bytes::from_static(b"1"), Instant::now() + DEADLINE).await;
 }

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use groupcache_cluster::loading::Loading;
 use groupcache_group::clock::Clock;
-use groupcache_group::group::{Served, Settings};
+use groupcache_group::group::{Answer, Settings};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::{Leases, heartbeats};
 use groupcache_group::loader::{FnLoader, Loaded};
@@ -66,7 +67,7 @@ impl NodeAfterSleep {
         let groups = Arc::new(Groups::new(Arc::new(NoPeers), leases));
         let loader = FnLoader::new("source", |_| async { Ok(Loaded::value("v")) });
         let settings = Settings { ttl: Some(TTL), ..Settings::new("users", 1 << 20) };
-        groups.configure(vec![(settings, Arc::new(loader))]);
+        groups.configure(vec![(settings, Loading::ByLoader(Arc::new(loader)))]);
         groups.adopt(Arc::new(View::alone("a").unwrap()));
         tokio::spawn(heartbeats::renew_forever(Arc::clone(&groups)));
         while !groups.leases().serves_now() {
@@ -165,7 +166,7 @@ async fn nodes_send_each_other_the_remaining_ttl_of_entries() {
         let many = peers.ask(&node.member, fetch_many_request(&["k", "l"])).await.unwrap();
         for outcome in many.answer.into_iter().chain([fetched.answer]) {
             match outcome {
-                FetchOutcome::Found(Served { entry, keep: true, .. }) => assert_is_new(&entry, &clock),
+                FetchOutcome::Found(Answer { entry, keep: true, .. }) => assert_is_new(&entry, &clock),
                 other => panic!("{other:?}"),
             }
         }

@@ -29,7 +29,7 @@ async fn start() -> (Cluster, Client) {
     let configuration = Configuration { settings, staleness_bound_ms: 5_000, ..Configuration::default() };
     let cluster = virtual_time::start_cluster(1, configuration).await;
     let node = &cluster.nodes[0];
-    while node.groups().get("pages").unwrap().waiting_for().is_some() {
+    while node.groups().waiting_for().is_some() {
         sleep(Duration::from_millis(10)).await;
     }
     let client = Client::builder().change_deadline(Duration::from_secs(60));

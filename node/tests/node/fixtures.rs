@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_group::loader::{LoadError, LoadRequest, Loaded, Loader};
+use futures::StreamExt;
+use groupcache_group::loader::{LoadError, LoadManyRequest, LoadRequest, LoadResult, Loaded, Loader};
+use groupcache_group::metadata::Metadata;
 use groupcache_group::value::Key;
 use groupcache_member::configuration::{BreakerSettings, LoaderKind, LoaderSettings};
 use groupcache_settings::credentials::Credentials;
-use groupcache_sources::loaders::CacheLimits;
+use groupcache_sources::loaders::{CacheLimits, Loaders};
 use tokio::time::Instant;
 
 /// Longer than a busy host needs for all loads of a test.
@@ -49,6 +51,21 @@ pub(crate) fn deadline() -> Instant {
 
 pub(crate) async fn load(loader: &Arc<dyn Loader>, group: &str, key: Key) -> Result<Loaded, LoadError> {
     let request = LoadRequest { group: group.into(), key, deadline: deadline() };
-    let _admission = loader.admit(&request).await?;
-    loader.load(request).await
+    let _admission = loader.admit(&request.key, &deadline, &|| 1).await?;
+    loaded(loader.load(request, Metadata::NONE).await)
+}
+
+pub(crate) fn loaded(result: LoadResult) -> Result<Loaded, LoadError> {
+    result.map_err(|failure| failure.error)?.into_loaded()
+}
+
+/// The results of a source, which answers in the order of the keys.
+pub(crate) async fn load_many(loader: &Arc<dyn Loader>, group: &str, keys: Vec<Key>) -> Vec<LoadResult> {
+    let request = LoadManyRequest { group: group.into(), keys, deadline: deadline() };
+    loader.load_many(request).map(|(_, result)| result).collect().await
+}
+
+/// The loader of the group `users`.
+pub(crate) fn make_loader(loaders: &Loaders, settings: LoaderSettings) -> Arc<dyn Loader> {
+    Arc::clone(loaders.make(&[("users".into(), CACHE_LIMITS, settings)])[0].loader().unwrap())
 }

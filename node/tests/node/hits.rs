@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use axum::Router;
 use bytes::Bytes;
+use groupcache_cluster::loading::Loading;
 use groupcache_group::group::{Origin, Settings};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::Leases;
@@ -65,7 +66,7 @@ pub(crate) async fn endpoints_with(cached: &[&str]) -> Endpoints {
     });
     let ttl = Some(Duration::from_secs(3600));
     let settings = Settings { ttl, negative_ttl: ttl, ..Settings::new("users", 1 << 20) };
-    groups.configure(vec![(settings, Arc::new(loader))]);
+    groups.configure(vec![(settings, Loading::ByLoader(Arc::new(loader)))]);
     groups.adopt(Arc::new(View::alone("a").unwrap()));
     let group = groups.get("users").unwrap();
     for key in cached {

@@ -239,7 +239,12 @@ async fn a_lease_is_not_renewed_after_its_token_has_lost_the_group() {
     assert_eq!(holder.renew().await, None);
 
     let what = PurgeTarget::Keys([Key::new("k", 1).unwrap()].into());
-    cluster.nodes[0].groups().get("users").unwrap().purge(&what, Duration::ZERO, None, false);
+    cluster.nodes[0].groups().get("users").unwrap().read_through().unwrap().purge(
+        &what,
+        Duration::ZERO,
+        None,
+        false,
+    );
     let invalidation = idle.invalidation().await;
     assert!(invalidation.whole_group && invalidation.keys.is_empty(), "it learns nothing: {invalidation:?}");
 }

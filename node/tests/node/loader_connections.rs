@@ -11,7 +11,7 @@ use groupcache_sources::loaders::budget::LoadMemory;
 use groupcache_sources::loaders::metrics::LoadMetrics;
 use groupcache_sources::secrets::Secrets;
 
-use crate::fixtures::{CACHE_LIMITS, key, load, settings};
+use crate::fixtures::{key, load, make_loader, settings};
 use crate::frames::{Reaction, ScriptedLoader};
 use crate::virtual_time;
 
@@ -25,9 +25,10 @@ const REFUSED_STREAM: u32 = 7;
 const CANCEL: u32 = 8;
 
 fn new_loader(settings: LoaderSettings) -> std::sync::Arc<dyn groupcache_group::loader::Loader> {
-    Loaders::new(LoadMemory::new(8 << 20), LoadMetrics::default(), Secrets::new(PathBuf::new()))
-        .make(&[("users".into(), CACHE_LIMITS, settings)])
-        .remove(0)
+    make_loader(
+        &Loaders::new(LoadMemory::new(8 << 20), LoadMetrics::default(), Secrets::new(PathBuf::new())),
+        settings,
+    )
 }
 
 fn settings_of(source: &ScriptedLoader) -> LoaderSettings {

@@ -16,7 +16,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use tempfile::TempDir;
 
-use crate::fixtures::{CACHE_LIMITS, key, load, settings};
+use crate::fixtures::{key, load, make_loader, settings};
 use crate::loader_tls::{Authority, Call, TlsLoader};
 
 const UNAVAILABLE: i32 = 14;
@@ -61,7 +61,7 @@ impl Fixture {
                 LoaderSettings { credentials: credentials.clone(), tls: Some(tls.clone()), ..settings(kind) };
             let loaders =
                 Loaders::new(LoadMemory::new(8 << 20), LoadMetrics::default(), self.secrets.clone());
-            loaders.make(&[("users".into(), CACHE_LIMITS, settings)]).remove(0)
+            make_loader(&loaders, settings)
         };
         vec![with(LoaderKind::Grpc { target, authority: None }), with(LoaderKind::Http(url))]
     }

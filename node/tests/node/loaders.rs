@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
-use groupcache_group::loader::{LoadError, LoadManyRequest, Loaded, Loader};
+use groupcache_group::loader::{LoadError, Loaded, Loader};
 use groupcache_group::metadata::Metadata;
 use groupcache_group::value::Outcome;
 use groupcache_member::configuration::UrlTemplate;
@@ -26,7 +26,7 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 use tower::util::MapRequestLayer;
 
-use crate::fixtures::{CACHE_LIMITS, LONG, deadline, key, load, settings};
+use crate::fixtures::{self, CACHE_LIMITS, LONG, deadline, key, load, loaded, make_loader, settings};
 
 const MIB: usize = 1 << 20;
 
@@ -120,16 +120,17 @@ fn loaders(budget: &LoadMemory, groups: &[(&str, &LoaderKind)]) -> Vec<Arc<dyn L
         .iter()
         .map(|(group, kind)| (Arc::from(*group), CACHE_LIMITS, settings((*kind).clone())))
         .collect();
-    Loaders::new(budget.clone(), LoadMetrics::default(), Secrets::new(PathBuf::new())).make(&configured)
+    let loaders = Loaders::new(budget.clone(), LoadMetrics::default(), Secrets::new(PathBuf::new()));
+    loaders.make(&configured).iter().map(|loading| Arc::clone(loading.loader().unwrap())).collect()
 }
 
 async fn load_many<K: ToString>(
     loader: &Arc<dyn Loader>,
     group: &str,
     keys: impl IntoIterator<Item = K>,
-) -> Result<Vec<Result<Loaded, LoadError>>, LoadError> {
+) -> Vec<Result<Loaded, LoadError>> {
     let keys: Vec<_> = keys.into_iter().map(|text| key(&text)).collect();
-    loader.load_many(LoadManyRequest { group: group.into(), keys, deadline: deadline() }).await
+    fixtures::load_many(loader, group, keys).await.into_iter().map(loaded).collect()
 }
 
 fn failure(code: i32, message: &str) -> Result<Loaded, LoadError> {
@@ -140,9 +141,8 @@ fn failure(code: i32, message: &str) -> Result<Loaded, LoadError> {
 async fn several_keys_are_loaded_in_one_call_with_a_result_for_each() {
     let source = Source::default();
     let loader = &loaders(&LoadMemory::new(8 << 20), &[("users", &source.start().await)])[0];
-    assert_eq!(loader.max_keys(), 8);
-    let answers =
-        load_many(loader, "users", ["ada", "none", "fail", "denied", "nothing", "absent"]).await.unwrap();
+    assert_eq!(loader.status().max_keys, 8);
+    let answers = load_many(loader, "users", ["ada", "none", "fail", "denied", "nothing", "absent"]).await;
     let loaded = |outcome| Loaded { outcome, ttl: Some(Duration::from_millis(5)), version: Some(7) };
     assert_eq!(answers[0], Ok(loaded(Outcome::Value("ada".into()))));
     assert_eq!(answers[1], Ok(loaded(Outcome::NotFound)));
@@ -151,7 +151,7 @@ async fn several_keys_are_loaded_in_one_call_with_a_result_for_each() {
     assert_eq!(answers[4], failure(2, "a result is neither a response nor a failure"));
     assert_eq!(answers[5], Ok(Loaded::not_found()));
     assert_eq!(source.take_calls(), ["LoadMany 6"]);
-    assert_eq!(loader.max_keys(), 256, "the loader has LoadMany");
+    assert_eq!(loader.status().max_keys, 256, "the loader has LoadMany");
 }
 
 #[tokio::test]
@@ -164,7 +164,7 @@ async fn a_result_has_its_content_type_and_says_whether_an_error_is_about_the_ke
             key: key(&text),
             deadline: deadline(),
         };
-        loader.load_with_metadata(request, Metadata::default())
+        loader.load(request, Metadata::default())
     };
     assert_eq!(one("type=text/csv").await.unwrap().metadata.content_type(), Some("text/csv"));
     assert!(one("type=a\r\nb").await.unwrap_err().to_string().contains("its content_type is not valid"));
@@ -177,8 +177,7 @@ async fn a_result_has_its_content_type_and_says_whether_an_error_is_about_the_ke
     }
 
     let keys = ["type=text/csv", "ada", "denied", "fail"].iter().map(key).collect();
-    let request = LoadManyRequest { group: "users".into(), keys, deadline: deadline() };
-    let results = loader.load_many_with_metadata(request).await.unwrap();
+    let results = fixtures::load_many(loader, "users", keys).await;
     let results: Vec<_> = results
         .iter()
         .map(|result| {
@@ -213,8 +212,11 @@ async fn a_call_has_the_configured_authority() {
 async fn a_wrong_number_of_results_fails_the_whole_call() {
     let source = Source::default();
     let loader = &loaders(&LoadMemory::new(8 << 20), &[("short", &source.start().await)])[0];
-    let error = load_many(loader, "short", ["a", "b", "c"]).await.unwrap_err();
-    assert!(error.to_string().contains("source: LoadMany answered 2 results for 3 keys"), "{error}");
+    let errors = load_many(loader, "short", ["a", "b", "c"]).await;
+    assert_eq!(errors.len(), 3);
+    for error in errors.into_iter().map(Result::unwrap_err) {
+        assert!(error.to_string().contains("source: LoadMany answered 2 results for 3 keys"), "{error}");
+    }
     assert_eq!(source.take_calls(), ["LoadMany 3"]);
 }
 
@@ -223,9 +225,9 @@ async fn a_loader_without_load_many_gets_single_loads_from_then_on() {
     let source = Source::default();
     let loader = &loaders(&LoadMemory::new(8 << 20), &[("single", &source.start().await)])[0];
     for round in ["first", "second"] {
-        let answers = load_many(loader, "single", ["a", "none"]).await.unwrap();
+        let answers = load_many(loader, "single", ["a", "none"]).await;
         assert!(answers.iter().all(Result::is_ok), "{round}: {answers:?}");
-        assert_eq!(loader.max_keys(), 1);
+        assert_eq!(loader.status().max_keys, 1);
     }
     let calls = source.take_calls();
     assert_eq!(calls.iter().filter(|call| call.starts_with("LoadMany")).count(), 1, "{calls:?}");
@@ -242,15 +244,15 @@ async fn values_that_exceed_one_message_are_loaded_singly_and_later_in_smaller_c
     let source = Source::default();
     let budget = LoadMemory::new(64 << 20);
     let loader = &loaders(&budget, &[("users", &source.start().await)])[0];
-    let answers = load_many(loader, "users", vec![MIB; 10]).await.unwrap();
+    let answers = load_many(loader, "users", vec![MIB; 10]).await;
     assert!(
         answers
             .iter()
             .all(|answer| matches!(answer, Ok(Loaded { outcome: Outcome::Value(v), .. }) if v.len() == MIB))
     );
     assert_eq!(source.take_calls().len(), 11);
-    assert_eq!(loader.max_keys(), 5);
-    load_many(loader, "users", vec![MIB; 5]).await.unwrap();
+    assert_eq!(loader.status().max_keys, 5);
+    assert!(load_many(loader, "users", vec![MIB; 5]).await.iter().all(Result::is_ok));
     assert_eq!(source.take_calls(), ["LoadMany 5"]);
     // A single value that is too large is rejected before it is read.
     let error = load(loader, "users", key(&(9 * MIB))).await.unwrap_err();
@@ -265,7 +267,7 @@ async fn large_values_that_together_exceed_the_memory_are_all_loaded() {
     let patient = LoaderSettings { timeout: LONG, ..settings(Source::default().start().await) };
     let all =
         Loaders::new(LoadMemory::new(4 * MIB as u64), LoadMetrics::default(), Secrets::new(PathBuf::new()));
-    let loader = &all.make(&[("users".into(), CACHE_LIMITS, patient)])[0];
+    let loader = &make_loader(&all, patient);
     let loads = (0..48).map(|number| load(loader, "users", key(&(2 * MIB - number))));
     let mut loads: FuturesUnordered<_> = loads.collect();
     // The limit is for each value, because all together take long on a busy host.
@@ -282,7 +284,7 @@ async fn a_response_may_wait_for_memory_for_longer_than_the_timeout() {
         LoaderSettings { timeout: Duration::from_secs(3), ..settings(Source::default().start().await) };
     let budget = LoadMemory::new(2 * MIB as u64);
     let all = Loaders::new(budget.clone(), LoadMetrics::default(), Secrets::new(PathBuf::new()));
-    let loader = &all.make(&[("users".into(), CACHE_LIMITS, hasty)])[0];
+    let loader = &make_loader(&all, hasty);
     // The second one overdraws the budget.
     let held = [budget.group().reserve(2 * MIB as u64).await, budget.group().reserve(MIB as u64).await];
     let mut load = std::pin::pin!(load(loader, "users", key(&MIB)));

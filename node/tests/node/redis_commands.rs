@@ -24,7 +24,7 @@ pub(crate) async fn start_with(count: usize, settings: &str) -> Cluster {
     let configuration = Configuration { settings, staleness_bound_ms: 2_000, ..Configuration::default() };
     let cluster = Cluster::start(count, configuration).await;
     for node in &cluster.nodes {
-        while node.groups().all().iter().any(|group| group.waiting_for().is_some()) {
+        while node.groups().waiting_for().is_some() {
             sleep(Duration::from_millis(10)).await;
         }
     }

@@ -154,7 +154,7 @@ async fn each_command_of_a_script_or_transaction_needs_its_permission() {
         Vec::<String>::new()
     );
     cluster.wait_until_serving().await;
-    while cluster.nodes[0].groups().all().iter().any(|group| group.waiting_for().is_some()) {
+    while cluster.nodes[0].groups().waiting_for().is_some() {
         sleep(Duration::from_millis(10)).await;
     }
     let eval = |words: &str| format!("EVAL 'return redis.call(unpack(ARGV))' 1 app:k {words}");

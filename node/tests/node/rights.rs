@@ -72,7 +72,7 @@ impl Fixture {
         let node = &self.cluster.nodes[0];
         assert_eq!(apply(node, self.cluster.snapshot(Version::new(1, self.sequence))).await.faults, [""; 0]);
         self.cluster.wait_until_serving().await;
-        while node.groups().all().iter().any(|group| group.waiting_for().is_some()) {
+        while node.groups().waiting_for().is_some() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }

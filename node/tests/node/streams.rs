@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use groupcache_group::clock::Clock;
-use groupcache_group::group::Served;
+use groupcache_group::group::Answer;
 use groupcache_group::peer::{
     Call, FetchManyRequest, FetchOutcome, FetchRequest, HeartbeatRequest, KeyValueAnswer, KeyValueRequest,
     PeekRequest, PeerError, Peers, PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget,
@@ -83,7 +83,7 @@ pub(crate) fn fetch_many_request(keys: &[&str]) -> Call<FetchManyRequest> {
 /// The value in the result of a fetch.
 pub(crate) fn fetched_value(reply: Result<Reply<FetchOutcome>, PeerError>) -> Bytes {
     match reply.unwrap().answer {
-        FetchOutcome::Found(Served { entry: Entry { outcome: Outcome::Value(value), .. }, .. }) => value,
+        FetchOutcome::Found(Answer { entry: Entry { outcome: Outcome::Value(value), .. }, .. }) => value,
         other => panic!("no value but {other:?}"),
     }
 }

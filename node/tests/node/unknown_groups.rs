@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use groupcache_cluster::loading::Loading;
 use groupcache_group::group::Settings;
-use groupcache_group::loader::{FnLoader, Loaded, Loader};
+use groupcache_group::loader::{FnLoader, Loaded};
 use groupcache_proto::cache::GetRequest;
 use groupcache_proto::cluster::Verb;
 use groupcache_proto::family::{self, group_cache_client::GroupCacheClient};
@@ -71,8 +72,8 @@ async fn a_rule_for_a_missing_group_reveals_no_other_group() {
             vec![rule("reader", &["users", "new"], &[Verb::Get]), rule("writer", &["orders"], &[Verb::Set])];
     })
     .await;
-    let loader: Arc<dyn Loader> = Arc::new(FnLoader::new("any", |_| async { Ok(Loaded::value("v")) }));
-    let earlier = ["users", "orders"].map(|name| (Settings::new(name, 16 << 20), Arc::clone(&loader)));
+    let loader = Loading::ByLoader(Arc::new(FnLoader::new("any", |_| async { Ok(Loaded::value("v")) })));
+    let earlier = ["users", "orders"].map(|name| (Settings::new(name, 16 << 20), loader.clone()));
     cluster.nodes[0].groups().configure(earlier.into());
     for error in errors(&cluster, READER, "new").await {
         assert!(error.contains(r#"this caller may use "users""#), "{error}");

@@ -25,7 +25,7 @@ use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::fixtures::{CACHE_LIMITS, settings};
+use crate::fixtures::{load_many, loaded, make_loader, settings};
 
 /// The password of the first login.
 pub(crate) const PASSWORD: &str = "the first password";
@@ -198,7 +198,7 @@ impl SqlLoader {
         let logins = logins();
         let secrets = Secrets::new(logins.path().to_owned());
         let loaders = Loaders::new(LoadMemory::new(64 << 20), LoadMetrics::default(), secrets);
-        let loader = loaders.make(&[("users".into(), CACHE_LIMITS, settings)]).remove(0);
+        let loader = make_loader(&loaders, settings);
         SqlLoader { logins, loader }
     }
 
@@ -220,16 +220,14 @@ impl SqlLoader {
     pub(crate) async fn content_type(&self, key: &'static str) -> Option<String> {
         let deadline = Instant::now() + Duration::from_secs(60);
         let request = LoadRequest { group: "users".into(), key: Key::new(key, 100).unwrap(), deadline };
-        let answer = self.loader.load_with_metadata(request, Metadata::NONE).await.unwrap();
+        let answer = self.loader.load(request, Metadata::NONE).await.unwrap();
         answer.metadata.content_type().map(str::to_owned)
     }
 
     /// Loads several keys in one call.
     pub(crate) async fn get_many<K: AsRef<[u8]>>(&self, keys: &[K]) -> Vec<LoadResult> {
         let keys = keys.iter().map(|key| Key::new(Bytes::copy_from_slice(key.as_ref()), 100).unwrap());
-        let deadline = Instant::now() + Duration::from_secs(60);
-        let request = LoadManyRequest { group: "users".into(), keys: keys.collect(), deadline };
-        self.loader.load_many(request).await.unwrap().into_iter().map(answer).collect()
+        load_many(&self.loader, "users", keys.collect()).await.into_iter().map(loaded).map(answer).collect()
     }
 
     /// Waits until a key has this answer.

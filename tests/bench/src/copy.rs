@@ -129,7 +129,7 @@ async fn keep_writing(
 }
 
 async fn set(group: &Arc<Group>, at: usize, round: usize) -> anyhow::Result<()> {
-    Ok(group.set(key(at)?, value(at, round), None, None, soon()).await?)
+    Ok(group.set(key(at)?, value(at, round), soon()).await?)
 }
 
 fn cached_value(group: &Group, at: usize) -> Option<Bytes> {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use groupcache_cluster::loading::Loading;
 use groupcache_group::group::{Group, Origin, Settings};
 use groupcache_group::loader::{FnLoader, Loaded};
 use groupcache_group::value::Key;
@@ -83,14 +84,15 @@ pub fn run(entries: u64) -> Result<Vec<Phase>> {
         caller.run_until("grows", |caller| caller.entries() >= entries).await?;
 
         let bytes = group.sizes().main_bytes;
-        group.configure(settings(bytes), loader.clone());
+        let loading = Loading::ByLoader(loader);
+        group.configure(settings(bytes), &loading);
         caller.run_until("turns over", |_| group.stats().evictions >= entries).await?;
 
-        group.configure(settings(bytes / 2), loader.clone());
+        group.configure(settings(bytes / 2), &loading);
         caller.run_until("is halved", |_| group.sizes().main_bytes <= bytes / 2).await?;
 
         let first = caller.next_key;
-        group.configure(Settings { ttl: Some(SHORT_TTL), ..settings(bytes) }, loader);
+        group.configure(Settings { ttl: Some(SHORT_TTL), ..settings(bytes) }, &loading);
         caller.run_until("has a short TTL", |caller| caller.next_key >= first + entries / 5).await?;
         Ok(caller.phases)
     })

@@ -50,7 +50,7 @@ pub fn run(file: &Path, mib: u32) -> anyhow::Result<Accuracy> {
         let group = runtime.block_on(replay(&keys, max_bytes as u64))?;
         accuracy.real[index] = group.stats().main_hits as f64 / keys.len() as f64;
         if index == CURRENT {
-            let predicted = group.prediction().and_then(|prediction| prediction.total.hit_ratios());
+            let predicted = group.read_through().and_then(|group| group.prediction().total.hit_ratios());
             accuracy.predicted = predicted.context("the group has no prediction")?;
         }
     }
@@ -70,7 +70,7 @@ async fn replay(keys: &[u32], max_bytes: u64) -> anyhow::Result<Arc<Group>> {
                 .get(&Key::new(key.to_be_bytes().to_vec(), size_of::<u32>())?, Origin::Client, deadline)
                 .await?;
         }
-        let _ = group.prediction();
+        let _ = group.read_through().map(|group| group.prediction());
     }
     Ok(group)
 }

@@ -11,7 +11,7 @@ use anyhow::{Result, anyhow, ensure};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use groupcache_group::group::{Group, Origin, Settings};
-use groupcache_group::loader::{LoadError, LoadRequest, Loaded, Loader, SourceAnswer, SourceError};
+use groupcache_group::loader::{LoadRequest, LoadResult, Loaded, Loader, SourceAnswer};
 use groupcache_group::metadata::Metadata;
 use groupcache_group::selector::Selector;
 use groupcache_group::value::Key;
@@ -81,18 +81,10 @@ impl Loader for Source {
         "bench"
     }
 
-    fn load(&self, _: LoadRequest) -> BoxFuture<'_, Result<Loaded, LoadError>> {
-        Box::pin(async { Ok(Loaded::value(Bytes::from_static(&[b'v'; 32]))) })
-    }
-
-    fn load_with_metadata(
-        &self,
-        request: LoadRequest,
-        _: Metadata,
-    ) -> BoxFuture<'_, Result<SourceAnswer, SourceError>> {
+    fn load(&self, request: LoadRequest, _: Metadata) -> BoxFuture<'_, LoadResult> {
         Box::pin(async move {
             let key = request.key.to_bytes();
-            let mut answer = SourceAnswer::from(self.load(request).await?);
+            let mut answer = SourceAnswer::from(Loaded::value(Bytes::from_static(&[b'v'; 32])));
             answer.metadata.set_source_tags([&key[..1], &key[..key.len() - 1]]);
             Ok(answer)
         })

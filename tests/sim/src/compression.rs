@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use groupcache_group::compression::caches_of;
 use groupcache_group::groups::Groups;
 use groupcache_store::cache::{Dictionary, Form};
 use tokio::time::sleep;
@@ -65,7 +64,7 @@ async fn change_forever(shared: Arc<Shared>, groups: Arc<Groups>, slot: usize) {
 /// Does one of the things that a compressor does.
 fn change(shared: &Shared, groups: &Groups, rng: &mut SeededRng, decompressed: &Arc<AtomicU64>) {
     let Some(group) = groups.get(GROUP) else { return };
-    let Some((caches, _)) = caches_of(&group) else { return };
+    let Some(caches) = group.read_through().map(|group| group.caches()) else { return };
     let compression = caches.compression();
     let key = &shared.keys[rng.index(shared.keys.len())];
     let now = groups.leases().clock().now();

@@ -1,9 +1,10 @@
 //! Turns on direct writes and zone copies at a node, and changes what they depend on during the run.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use groupcache_group::group::{NearCache, Policies};
+use groupcache_cluster::loading::Loading;
+use groupcache_group::group::{NearCache, Settings};
 use groupcache_group::groups::Groups;
 use groupcache_group::simulation::Rule;
 use tokio::time::sleep;
@@ -34,25 +35,44 @@ const ZONE_COPIES_FOR: u64 = 25_000;
 const TRACKING_PERIOD: u64 = 43_000;
 const TRACKING_FROM: u64 = 41_000;
 
-/// Does nothing unless the plan has direct writes.
-pub(crate) fn enable(shared: &Arc<Shared>, groups: &Arc<Groups>, slot: usize) {
+/// Does nothing unless the plan has direct writes. `loading` is set when the group is created.
+pub(crate) fn enable(
+    shared: &Arc<Shared>,
+    groups: &Arc<Groups>,
+    loading: Arc<OnceLock<Loading>>,
+    slot: usize,
+) {
     if let Some(timing) = shared.plan.direct {
         groups.leases().enable_direct_writes(timing);
-        tokio::spawn(follow_schedule(shared.clone(), groups.clone(), slot));
+        tokio::spawn(follow_schedule(shared.clone(), groups.clone(), loading, slot));
     }
 }
 
-async fn follow_schedule(shared: Arc<Shared>, groups: Arc<Groups>, slot: usize) {
+/// These settings, with the near caches and zone copies that a node has now.
+pub(crate) fn scheduled(shared: &Shared, slot: usize, settings: Settings) -> Settings {
     let plan = &shared.plan;
     let near_cache = if plan.near.is_some() { NearCache::Leased } else { NearCache::Unleased };
+    let is_zone_time = plan.zones > 0 && local_time(shared, slot) % ZONE_PERIOD < ZONE_COPIES_FOR;
+    let zone_copies = plan.direct.is_some() && (plan.has_zone_refreshes || is_zone_time);
+    Settings { near_cache, zone_copies, ..settings }
+}
+
+async fn follow_schedule(
+    shared: Arc<Shared>,
+    groups: Arc<Groups>,
+    loading: Arc<OnceLock<Loading>>,
+    slot: usize,
+) {
     loop {
-        let now = shared.now() + slot as u64 * 150;
-        let zone_copies = plan.has_zone_refreshes || (plan.zones > 0 && now % ZONE_PERIOD < ZONE_COPIES_FOR);
-        groups.set_policies([(
-            GROUP,
-            Policies::default().with_near_cache(near_cache).with_zone_copies(zone_copies),
-        )]);
-        let _tracked = (slot == 1 && now % TRACKING_PERIOD >= TRACKING_FROM).then(|| groups.track());
+        if let Some((group, loading)) = groups.get(GROUP).zip(loading.get()) {
+            group.configure(scheduled(&shared, slot, Settings::clone(&group.settings())), loading);
+        }
+        let is_tracking = slot == 1 && local_time(&shared, slot) % TRACKING_PERIOD >= TRACKING_FROM;
+        let _tracked = is_tracking.then(|| groups.track());
         sleep(CHECK_INTERVAL).await;
     }
+}
+
+fn local_time(shared: &Shared, slot: usize) -> u64 {
+    shared.now() + slot as u64 * 150
 }

@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use groupcache_group::loader::{LoadError, LoadRequest, Loaded, Loader, SourceAnswer, SourceError};
 use groupcache_group::metadata::Metadata;
 use groupcache_group::simulation;
+use groupcache_group::value::Key;
 use tokio::time::sleep;
 
 use crate::database::{LoadOutcome, RunningLoad};
@@ -45,6 +46,30 @@ impl SourceLoader {
         drop(checker);
         (LoadGuard { shared: self.shared.clone(), key, id: load.id }, counter, outcome)
     }
+
+    async fn read(&self, key: &Key) -> Result<Loaded, LoadError> {
+        let key = self.shared.key_index(key);
+        let (guard, counter, outcome) = self.start(key);
+        let wait = |takes| sleep(Duration::from_millis(takes));
+        match outcome {
+            LoadOutcome::Answers(takes) => wait(takes).await,
+            LoadOutcome::Fails(takes) => {
+                wait(takes).await;
+                return Err(LoadError::Failed { code: 14, message: "source: it is down".into() });
+            }
+            LoadOutcome::Panics(takes) => {
+                wait(takes).await;
+                // `panic!` would call the panic hook, which prints each panic.
+                std::panic::resume_unwind(Box::new("the source panics on purpose"));
+            }
+            LoadOutcome::Hangs => std::future::pending().await,
+        }
+        drop(guard);
+        if self.shared.plan.is_absent(counter) {
+            return Ok(Loaded::not_found());
+        }
+        Ok(Loaded::value(values::value(&self.shared.plan, key, counter)))
+    }
 }
 
 /// A running load, which counts as ended when this is dropped.
@@ -65,40 +90,14 @@ impl Loader for SourceLoader {
         "source"
     }
 
-    fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, LoadError>> {
-        Box::pin(async move {
-            let key = self.shared.key_index(&request.key);
-            let (guard, counter, outcome) = self.start(key);
-            let wait = |takes| sleep(Duration::from_millis(takes));
-            match outcome {
-                LoadOutcome::Answers(takes) => wait(takes).await,
-                LoadOutcome::Fails(takes) => {
-                    wait(takes).await;
-                    return Err(LoadError::Failed { code: 14, message: "source: it is down".into() });
-                }
-                LoadOutcome::Panics(takes) => {
-                    wait(takes).await;
-                    // `panic!` would call the panic hook, which prints each panic.
-                    std::panic::resume_unwind(Box::new("the source panics on purpose"));
-                }
-                LoadOutcome::Hangs => std::future::pending().await,
-            }
-            drop(guard);
-            if self.shared.plan.is_absent(counter) {
-                return Ok(Loaded::not_found());
-            }
-            Ok(Loaded::value(values::value(&self.shared.plan, key, counter)))
-        })
-    }
-
-    fn load_with_metadata(
+    fn load(
         &self,
         request: LoadRequest,
         cached: Metadata,
     ) -> BoxFuture<'_, Result<SourceAnswer, SourceError>> {
         Box::pin(async move {
             let metadata = tags::metadata(&self.shared.plan, self.shared.key_index(&request.key));
-            let mut answer = SourceAnswer::from(self.load(request).await?);
+            let mut answer = SourceAnswer::from(self.read(&request.key).await?);
             answer.metadata = metadata;
             if cached.has_validators() {
                 return Ok(SourceAnswer::not_modified(None, cached));

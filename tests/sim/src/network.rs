@@ -137,7 +137,10 @@ impl ProcessState {
             version: view.map(|view| view.version()).unwrap_or_default(),
             member: matches!(state, Some(State::Active | State::Draining)),
             serves: groups.leases().serves_now()
-                && group.as_ref().is_none_or(|group| group.waiting_for().is_none()),
+                && group
+                    .as_ref()
+                    .and_then(|group| group.key_value())
+                    .is_none_or(|group| group.waiting_for().is_none()),
             sizes: group.as_ref().map(|group| group.sizes()).unwrap_or_default(),
             fenced: stats.removes_barred,
             tasks: 0,

@@ -7,7 +7,10 @@ use std::time::Duration;
 use groupcache_store::value::Outcome;
 use tokio::time::advance;
 
+use futures::FutureExt;
+
 use super::*;
+use crate::loader::{Loaded, SourceAnswer};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::time::{Instant, timeout_at};
 
-use crate::answer::Served;
+use crate::answer::Answer;
 use crate::caller::events::GetterResult;
 use crate::expiry::after;
 use crate::loader::{LoadError, SourceAnswer};
@@ -61,14 +61,14 @@ struct OpenToken {
     key: Key,
     renewed: Instant,
     result: oneshot::Sender<GetterResult>,
-    answer: Option<oneshot::Receiver<Served>>,
+    answer: Option<oneshot::Receiver<Answer>>,
 }
 
 impl LoadTokens {
     /// Makes a token valid until it is redeemed, or the returned handle is dropped. `answer` is that of the
     /// holder's own Get.
     #[must_use]
-    pub fn issue(&self, id: TokenId, key: Key, answer: oneshot::Receiver<Served>) -> IssuedToken {
+    pub fn issue(&self, id: TokenId, key: Key, answer: oneshot::Receiver<Answer>) -> IssuedToken {
         let (sender, result) = oneshot::channel();
         let token = OpenToken { key, renewed: Instant::now(), result: sender, answer: Some(answer) };
         self.0.lock().insert(id, token);
@@ -77,7 +77,7 @@ impl LoadTokens {
 
     /// The answer to the holder's own Get, if this process has issued the token for this key. It can be taken once.
     #[must_use]
-    pub fn take_answer(&self, id: TokenId, key: &Key) -> Option<oneshot::Receiver<Served>> {
+    pub fn take_answer(&self, id: TokenId, key: &Key) -> Option<oneshot::Receiver<Answer>> {
         let mut tokens = self.0.lock();
         tokens.get_mut(&id).filter(|token| token.key == *key)?.answer.take()
     }

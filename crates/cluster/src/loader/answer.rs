@@ -11,7 +11,7 @@ use thiserror::Error;
 
 use crate::loader::{LoadError, Loaded};
 
-/// The result of [`Loader::load_with_metadata`](crate::loader::Loader::load_with_metadata).
+/// The result of [`Loader::load`](crate::loader::Loader::load).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SourceAnswer {
@@ -24,18 +24,18 @@ pub struct SourceAnswer {
     pub version: Option<u64>,
     /// What the source says about the value.
     pub metadata: Metadata,
-    #[doc(hidden)]
+    /// The memory that the loader has reserved for the value.
     pub memory: ReservedMemory,
 }
 
 /// A loader's reservation for the memory of a value. The group drops it once it has cached the value.
-#[doc(hidden)]
 #[derive(Clone, Default)]
 pub struct ReservedMemory {
     _reservation: Option<Arc<dyn Send + Sync + RefUnwindSafe + UnwindSafe>>,
 }
 
 impl ReservedMemory {
+    /// Holds this reservation until the last clone is dropped.
     #[must_use]
     pub fn new(reservation: impl Send + Sync + RefUnwindSafe + UnwindSafe + 'static) -> Self {
         ReservedMemory { _reservation: Some(Arc::new(reservation)) }
@@ -70,7 +70,7 @@ impl SourceAnswer {
         SourceAnswer { outcome: None, ttl, version: None, metadata, memory: ReservedMemory::default() }
     }
 
-    /// The answer without its metadata, for [`Loader::load`](crate::loader::Loader::load).
+    /// The answer without its metadata.
     ///
     /// # Errors
     /// If it is "not modified", which answers only a revalidation.

@@ -8,7 +8,7 @@ use groupcache_store::metadata::Item;
 use groupcache_store::value::{Entry, Key};
 use tokio::time::Instant;
 
-use crate::answer::Served;
+use crate::answer::Answer;
 use crate::caller::{CallerLoader, is_no_getter};
 use crate::direct::{PlacementId, RestrictionReport};
 use crate::loader::SourceError;
@@ -37,9 +37,9 @@ pub struct FetchOptions {
 /// The outcome of a fetch. The sender tries the second owner only after `UnknownGroup`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FetchOutcome {
-    /// An entry: a value, or "no such key". The sender must keep no copy if [`Served::keep`] is false, because the
+    /// An entry: a value, or "no such key". The sender must keep no copy if [`Answer::keep`] is false, because the
     /// value is too large or the owner did not keep it.
-    Found(Served),
+    Found(Answer),
     /// The loader has returned an error, or was not called because it is overloaded.
     LoadError(SourceError),
     /// The receiver does not know the group, or does not act as the key's zone replica: one of the two nodes has an
@@ -52,7 +52,7 @@ impl FetchOutcome {
     #[must_use]
     pub fn needs_getter(&self, early_refresh_percent: u32, now: Instant) -> bool {
         match self {
-            FetchOutcome::Found(Served { entry, keep: true, .. }) => {
+            FetchOutcome::Found(Answer { entry, keep: true, .. }) => {
                 entry.remaining(now).is_some_and(|left| {
                     let ttl = left + now.saturating_duration_since(entry.loaded);
                     left <= ttl / 100 * early_refresh_percent

@@ -44,7 +44,7 @@ fn apply(groups: &Groups, purge: &LoggedPurge) -> usize {
         None => (groups.all(), &PurgeTarget::Group),
     };
     let mut flushes = 0;
-    for group in targets.iter().filter_map(|group| group.kind.read_through()) {
+    for group in targets.iter().filter_map(|group| group.read_through()) {
         // No client holds a copy: their leases have ended with this node's (N5).
         group.purge(what, purge.window, rules::version_of_late_purge(purge.source_version), false);
         flushes += usize::from(*what == PurgeTarget::Group);

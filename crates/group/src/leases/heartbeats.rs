@@ -72,7 +72,7 @@ fn note_call_delay(groups: &Groups) {
 /// Frees the memory of a node that may never get a lease again.
 fn drop_suspended_entries(groups: &Groups) {
     for group in groups.all() {
-        if let Some(group) = group.kind.read_through() {
+        if let Some(group) = group.read_through() {
             group.regain(Entries::Drop);
         }
     }

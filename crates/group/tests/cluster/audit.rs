@@ -3,10 +3,11 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use groupcache_group::group::{Policies, Settings, Source};
+use groupcache_group::group::{Settings, Source};
 use groupcache_group::memory;
 use groupcache_group::stats::Stats;
 use groupcache_group::value::Key;
+use groupcache_read_through::audit_report;
 use tokio::time::sleep;
 
 use crate::callers::long_deadline;
@@ -23,7 +24,7 @@ const GRACE: Duration = Duration::from_secs(30);
 async fn start_with(settings: Settings, prepare: impl FnOnce(&Cluster)) -> (Cluster, Key) {
     let cluster = Cluster::with_settings(2, settings).await;
     for at in 0..2 {
-        cluster.group(at).set_policies(Policies::default().with_audit_percent(100));
+        cluster.change_settings(at, |settings| settings.audit_percent = 100);
     }
     prepare(&cluster);
     sleep(2 * SECOND).await;
@@ -93,7 +94,7 @@ async fn a_change_without_a_remove_is_named_after_the_grace_period_and_removed_e
     sleep(SECOND).await;
     assert_eq!(verdicts(&cluster), [0, 1, 0, 0]);
     assert_eq!(read(&cluster, 1, &key).await, 1);
-    let missed = cluster.group(0).audit_report().unwrap().missed;
+    let missed = audit_report(&cluster.read_through(0)).unwrap().missed;
     assert_eq!((missed.len(), &missed[0].key[..]), (1, key.as_bytes()));
     assert_eq!(cluster.group(0).explain(&key).missed_remove, Some(missed[0].at));
 }
@@ -106,7 +107,7 @@ async fn an_entry_that_is_stale_before_the_audit_is_turned_on_is_found() {
     cluster.source.bump(&key);
     sleep(TTL / 4).await;
     let before = cluster.group(0).explain(&key);
-    cluster.group(0).set_policies(Policies::default().with_audit_percent(100));
+    cluster.change_settings(0, |settings| settings.audit_percent = 100);
     sleep(SECOND).await;
     let after = cluster.group(0).explain(&key);
     assert!(before.next_audit.is_none() && after.next_audit.is_some());
@@ -126,7 +127,7 @@ async fn any_removal_of_the_old_value_within_the_grace_period_clears_a_suspect()
             "tag" => cluster.remove_matching(1, tag("old")).await,
             "prefix" => cluster.remove_matching(1, prefix("key")).await,
             "set" => set(&cluster, 1, &key, 1).await.unwrap(),
-            _ => cluster.group(1).flush(long_deadline()).await.unwrap(),
+            _ => cluster.group(1).flush(None, long_deadline()).await.unwrap(),
         }
         read_for(&cluster, &key, GRACE).await;
         let [removed, missed, unstable, inconclusive] = verdicts(&cluster);
@@ -260,7 +261,7 @@ async fn a_change_that_keeps_the_etag_is_found() {
 async fn a_timestamp_that_the_etag_ignores_is_unstable() {
     let (cluster, key) = with_fixed_etag(10 * SECOND).await;
     // Most entries of suspects are then no samples.
-    cluster.group(0).set_policies(Policies::default().with_audit_percent(30));
+    cluster.change_settings(0, |settings| settings.audit_percent = 30);
     for _ in 0..600 {
         cluster.source.bump(&key);
         read_for(&cluster, &key, SECOND).await;

@@ -7,11 +7,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::group::{Group, Policies, Settings};
+use groupcache_cluster::new_value::NewValue;
+use groupcache_group::group::{Group, Settings};
 use groupcache_group::memory;
 use groupcache_group::metadata::Metadata;
 use groupcache_group::stats::Stats;
 use groupcache_group::value::Key;
+use groupcache_read_through::audit_report;
 use groupcache_ring::State;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -83,7 +85,7 @@ impl Application {
     }
 
     fn configure(&self, at: usize) {
-        self.cluster.group(at).set_policies(Policies::default().with_audit_percent(self.audit_percent));
+        self.cluster.change_settings(at, |settings| settings.audit_percent = self.audit_percent);
         tokio::spawn(memory::make_room_forever(self.cluster.nodes[at].clone()));
     }
 
@@ -158,7 +160,7 @@ impl Application {
         let found = self.total(|stats| stats.audit_missed) - before;
         assert!((90..=100).contains(&found), "{found} of {forgotten:?}");
         for at in 0..NODES {
-            for missed in self.cluster.group(at).audit_report().unwrap().missed {
+            for missed in audit_report(&self.cluster.read_through(at)).unwrap().missed {
                 let allowed = &self.keys[CHANGING.end..forgotten.end];
                 assert!(allowed.iter().any(|key| key.as_bytes() == missed.key), "{missed:?}");
             }
@@ -171,13 +173,13 @@ async fn remove(group: Arc<Group>, index: usize, value: u64, way: u64) {
     let name = name(index);
     let value = Bytes::copy_from_slice(&value.to_le_bytes());
     match way {
-        0 => group.remove(vec![key(&name)], None, long_deadline()).await.unwrap(),
+        0 => drop(group.remove(vec![key(&name)], None, long_deadline()).await.unwrap()),
         1 => group.remove_matching(tag(&name), long_deadline()).await.unwrap(),
         2 => group.remove_matching(prefix(&name), long_deadline()).await.unwrap(),
         _ => {
             let mut metadata = Metadata::NONE;
             metadata.set_tags([&name]).unwrap();
-            group.set_with_metadata(key(&name), value, metadata, None, None, long_deadline()).await.unwrap();
+            group.set(key(&name), NewValue { metadata, ..value.into() }, long_deadline()).await.unwrap();
         }
     }
 }

@@ -91,7 +91,7 @@ async fn a_batch_that_outlasts_its_caller_continues_and_is_cached() {
     assert_eq!(cluster.source.loads(), 10);
     assert!(cluster.get_many(0, &keys[..5]).await.iter().all(|r| r.as_ref().unwrap().source == Source::Main));
     let late = cluster.group(0).get_many(&numbered(3), Origin::Client, deadline, usize::MAX).await;
-    assert_eq!(late, vec![Err(GetError::DeadlineExceeded); 3], "the deadline is over before the call");
+    assert_eq!(late, vec![Err(GetError::DeadlineExceeded.into()); 3], "the deadline is over before the call");
 }
 
 #[tokio::test(start_paused = true)]

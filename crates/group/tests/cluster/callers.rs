@@ -16,7 +16,9 @@ impl Cluster {
     pub(crate) fn spawn_get(&self, at: usize, key: &Key) -> JoinHandle<GetResult> {
         let group = self.group(at);
         let key = key.clone();
-        tokio::spawn(async move { group.get(key, Origin::Client, default_deadline()).await })
+        tokio::spawn(async move {
+            group.get(key, Origin::Client, default_deadline()).await.map_err(|failure| failure.error)
+        })
     }
 
     pub(crate) fn spawn_get_many(
@@ -27,7 +29,10 @@ impl Cluster {
     ) -> JoinHandle<Vec<GetResult>> {
         let group = self.group(at);
         let keys = keys.to_vec();
-        tokio::spawn(async move { group.get_many(&keys, Origin::Client, deadline, usize::MAX).await })
+        tokio::spawn(async move {
+            let results = group.get_many(&keys, Origin::Client, deadline, usize::MAX).await;
+            results.into_iter().map(|result| result.map_err(|failure| failure.error)).collect()
+        })
     }
 
     /// Waits until no node has a load, fetch or refresh in flight.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use groupcache_group::direct::{DirectTiming, DirectWrites};
-use groupcache_group::group::{NearCache, Policies, SetError, Settings, Source};
+use groupcache_group::group::{NearCache, SetError, Settings, Source};
 use groupcache_group::peer::PurgeTarget;
 use groupcache_group::value::Key;
 use groupcache_ring::State;
@@ -56,7 +56,7 @@ pub(crate) async fn change(cluster: &Cluster, at: usize, key: &Key) -> usize {
 
 pub(crate) async fn set(cluster: &Cluster, at: usize, key: &Key, value: u64) -> Result<(), SetError> {
     let value = Bytes::copy_from_slice(&value.to_le_bytes());
-    cluster.group(at).set(key.clone(), value, None, None, default_deadline()).await
+    cluster.group(at).set(key.clone(), value, default_deadline()).await
 }
 
 pub(crate) async fn read(cluster: &Cluster, at: usize, key: &Key) -> u64 {
@@ -217,7 +217,7 @@ async fn d2_no_get_joins_a_fetch_whose_grant_has_ended() {
 async fn d2_loans_at_other_nodes_than_the_replicas_end_in_time() {
     let cluster = Cluster::start(5).await;
     (0..5).for_each(|at| {
-        cluster.group(at).set_policies(Policies::default().with_near_cache(NearCache::Leased));
+        cluster.change_settings(at, |settings| settings.near_cache = NearCache::Leased);
     });
     let key = cluster.key_owned_by(&[1, 2]);
     let client = Client::connect(&cluster.nodes[4]).await;
@@ -314,7 +314,7 @@ async fn a_set_in_a_burst_of_writes_is_not_broadcast() {
         cluster.network.wait_for_messages(Message::Store, "n1", 1).await;
         // After this Remove, the owner no longer keeps the key's record for the Set.
         change(&cluster, 1, &key).await;
-        cluster.group(1).purge(&burst, WINDOW, None, false);
+        cluster.read_through(1).purge(&burst, WINDOW, None, false);
         cluster.network.release(Message::Store, "n1");
     };
     tokio::join!(set(&cluster, 0, &key, 7), displace).0.unwrap();
@@ -441,7 +441,7 @@ async fn a_node_says_why_it_broadcasts() {
     assert_eq!([state(0), state(4)], [DirectWrites::AwaitingVoters, DirectWrites::Tracking]);
 
     assert_eq!(cluster.nodes[0].broadcast_setting(GROUP), None);
-    cluster.group(0).set_policies(Policies::default().with_always_broadcast(true));
+    cluster.change_settings(0, |settings| settings.direct_writes = false);
     assert_eq!(state(0), DirectWrites::Disabled);
     assert_eq!(cluster.nodes[0].broadcast_setting(GROUP), Some("invalidation.directWrites: Disabled"));
     assert_eq!(Cluster::start(3).await.nodes[0].direct_writes(), DirectWrites::Irrelevant);
@@ -470,7 +470,7 @@ async fn a_tracking_client_is_flushed_until_every_write_reaches_its_node() {
 #[tokio::test(start_paused = true)]
 async fn the_setting_turns_direct_writes_off_and_hot_copies_last_again() {
     let cluster = start(5).await;
-    (0..5).for_each(|at| cluster.group(at).set_policies(Policies::default().with_always_broadcast(true)));
+    (0..5).for_each(|at| cluster.change_settings(at, |settings| settings.direct_writes = false));
     wait_for_direct_writes(&cluster, 0..5, false).await;
     sleep(WINDOW).await;
     let key = cluster.key_owned_by(&[1, 2]);

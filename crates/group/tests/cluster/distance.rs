@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use groupcache_cluster::new_value::NewValue;
 use groupcache_group::group::{Expiry, Settings, Update, UpdateError};
 use groupcache_group::handoff::finish_migrations;
 use groupcache_group::operation::{Action, Condition, ETag, parse_number};
-use groupcache_group::primary::{self, Decided, Interpreter, Program, Returning, Summary};
 use groupcache_group::value::{Entry, Key};
+use groupcache_key_value::program::{Decided, Interpreter, Program};
+use groupcache_key_value::results::{Returning, Summary};
 use tokio::time::{Instant, sleep};
 
 use crate::network::{Cluster, Message, default_deadline};
@@ -25,7 +27,11 @@ const FAST: u32 = 1_000_000_000;
 const SLOW: u32 = 1_000_000;
 
 async fn store(cluster: &Cluster, at: usize, key: &Key, value: &Bytes, ttl: Option<Duration>) {
-    cluster.group(at).set(key.clone(), value.clone(), ttl, None, default_deadline()).await.unwrap();
+    cluster
+        .group(at)
+        .set(key.clone(), NewValue { ttl, ..value.clone().into() }, default_deadline())
+        .await
+        .unwrap();
 }
 
 /// A group with one copy, of which the node 2 has so many entries of 15 kB.
@@ -41,7 +47,7 @@ async fn cluster_with_entries(count: usize) -> Cluster {
 async fn time_to_leave(cluster: &Cluster) -> Duration {
     let began = Instant::now();
     cluster.nodes[2].roles().leave();
-    cluster.group(2).wait_until_handed_over().await;
+    cluster.key_value(2).wait_until_handed_over().await;
     began.elapsed()
 }
 
@@ -116,17 +122,16 @@ async fn o9_operations_that_do_not_need_a_value_do_not_move_it() {
     store(&cluster, 0, &key, &value, None).await;
     assert!(cluster.network.wire.take_bytes() > 2 * value.len());
 
-    let group = cluster.group(0);
+    let group = cluster.key_value(0);
     let set_if_missing = Action::Store("x".into(), Expiry::Keep).only_if([Condition::Missing]);
     for (operation, holds) in [(set_if_missing, false), (Action::Expire(MINUTE).into(), true)] {
-        let applied =
-            primary::apply(&group, key.clone(), operation, None, Returning::ETag, default_deadline());
+        let applied = group.apply(&key, operation, None, Returning::ETag, default_deadline().into());
         let applied = applied.await.unwrap().unwrap();
         assert_eq!((applied.conditions_hold, applied.former.unwrap().etag()), (holds, ETag::of(&value)));
     }
     // Often enough for the key to become hot.
     for _ in 0..5 {
-        let summary = primary::summarize(&group, &key, default_deadline()).await;
+        let summary = group.summarize(&key, default_deadline()).await;
         assert_eq!(summary, Ok(Some(Summary { bytes: value.len(), ttl: MINUTE })));
     }
     let longer = Bytes::from([&value[..], b"appended"].concat());
@@ -185,7 +190,7 @@ async fn o10_a_write_beside_a_flush_is_ordered_before_or_after_it() {
         });
         let flush = async {
             while Instant::now() < end {
-                cluster.group(1).flush(default_deadline()).await.unwrap();
+                cluster.group(1).flush(None, default_deadline()).await.unwrap();
             }
         };
         futures::join!(join_all(count), flush);
@@ -223,7 +228,7 @@ async fn run(
     code: &'static str,
 ) -> Result<Decided<Bytes>, UpdateError> {
     let program = Program { code: code.into(), is_read_only: false };
-    primary::update(&cluster.group(at), key.clone(), Some(program), add_one, default_deadline()).await
+    cluster.key_value(at).update(key, Some(program), add_one, default_deadline()).await
 }
 
 #[tokio::test(start_paused = true)]
@@ -288,14 +293,14 @@ async fn a_key_does_not_expire_between_the_read_and_the_write_of_an_update() {
     let value = Bytes::from("holder");
     store(&cluster, 1, &key, &value, Some(FAR)).await;
     cluster.network.wire.set(FAR, FAST);
-    let origin = cluster.group(0);
+    let origin = cluster.key_value(0);
     let renew =
         |present: Option<&Entry>| (Update::Store(value.clone(), Expiry::After(MINUTE)), present.is_some());
     let read = async {
         sleep(FAR * 5 / 4).await;
         cluster.value(1, &key).await
     };
-    let (was_present, read) = futures::join!(origin.update(key.clone(), renew, default_deadline()), read);
-    assert_eq!(was_present, Ok(true));
+    let (was_present, read) = futures::join!(origin.update(&key, None, renew, default_deadline()), read);
+    assert_eq!(was_present, Ok(Decided::Here(true)));
     assert_eq!(read, Some(value));
 }

@@ -6,7 +6,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::caller::{self, Attempts, CallerLoader, GetterCall};
+use groupcache_cluster::loading::Loading;
+use groupcache_group::caller::{Attempts, GetterCall};
 use groupcache_group::group::{Origin, Settings};
 use groupcache_group::selector::Selector;
 use groupcache_group::value::Key;
@@ -22,7 +23,7 @@ const SECOND: Duration = Duration::from_secs(1);
 async fn start(nodes: usize, settings: Settings) -> Cluster {
     let cluster = Cluster::just_started(nodes, &settings);
     for node in &cluster.nodes {
-        node.configure(vec![(settings.clone(), Arc::new(CallerLoader::default()))]);
+        node.configure(vec![(settings.clone(), Loading::by_callers(Arc::default()))]);
     }
     cluster.wait_until_serving().await;
     cluster
@@ -33,7 +34,7 @@ async fn earliest_read(cluster: &Cluster, at: usize, key: &Key) -> Instant {
     let group = cluster.group(at);
     let attempts = Attempts::default();
     let getter = attempts.getter(GetterCall::only(group.settings().name.clone()));
-    let offer = caller::loader_of(&group).unwrap().offer(&getter, vec![key.clone()]);
+    let offer = group.caller_loader().unwrap().offer(&getter, vec![key.clone()]);
     let decline = async {
         let mut request =
             poll_fn(|cx| attempts.take_events(cx).requests.pop().map_or(Poll::Pending, Poll::Ready)).await;
@@ -77,7 +78,7 @@ async fn the_allowed_age_ends_at_the_last_invalidation_that_may_cover_the_key() 
         sleep(SECOND * 3).await;
         assert_eq!(allowed_seconds(&cluster, 1, &user).await, 3);
     }
-    cluster.group(0).flush(long_deadline()).await.unwrap();
+    cluster.group(0).flush(None, long_deadline()).await.unwrap();
     sleep(SECOND * 2).await;
     assert_eq!(allowed_seconds(&cluster, 1, &user).await, 2);
     sleep(SECOND * 100).await;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_cluster::loading::Loading;
 use groupcache_group::group::{Origin, Settings, Source};
 use tokio::time::sleep;
 
@@ -14,7 +15,7 @@ use crate::source::{self, Response, counter};
 const TTL: Duration = Duration::from_secs(20);
 
 fn set_ttl(cluster: &Cluster, at: usize) {
-    cluster.nodes[at].configure(vec![(Settings { ttl: Some(TTL), ..settings() }, cluster.source.clone())]);
+    cluster.nodes[at].configure(vec![(Settings { ttl: Some(TTL), ..settings() }, cluster.loading())]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -43,7 +44,7 @@ async fn turning_off_negative_caching_drops_its_entries_only() {
     cluster.source.respond_with(Response::NotFound);
     cluster.get(0, &key("absent")).await.unwrap();
     assert_eq!(cluster.group(0).sizes().main_entries, 2);
-    cluster.nodes[0].configure(vec![(settings(), cluster.source.clone())]);
+    cluster.nodes[0].configure(vec![(settings(), cluster.loading())]);
     sleep(TTL / 4).await;
     assert_eq!(cluster.group(0).sizes().main_entries, 1);
     assert!(cluster.group(0).held(b"present").is_some());
@@ -79,8 +80,8 @@ async fn a_load_that_was_queued_at_a_replaced_loader_does_not_outlast_the_flush(
     cluster.source.hold_admission(true);
     let replace = async {
         sleep(Duration::from_millis(10)).await;
-        cluster.nodes[0].configure(vec![(settings(), replacement.clone())]);
-        cluster.group(0).flush(default_deadline()).await.unwrap();
+        cluster.nodes[0].configure(vec![(settings(), Loading::ByLoader(replacement.clone()))]);
+        cluster.group(0).flush(None, default_deadline()).await.unwrap();
         cluster.source.hold_admission(false);
     };
     let (queued, ()) = tokio::join!(cluster.get(0, &key), replace);

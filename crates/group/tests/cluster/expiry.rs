@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use groupcache_cluster::new_value::NewValue;
 use groupcache_group::operation::Action;
 use groupcache_group::value::Key;
+use groupcache_key_value::results::Returning;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::network::{Cluster, Message, default_deadline};
@@ -18,7 +21,11 @@ const DELAY: Duration = Duration::from_millis(700);
 const MILLISECOND: Duration = Duration::from_millis(1);
 
 async fn set_with_ttl(cluster: &Cluster, key: &Key) {
-    cluster.group(0).set(key.clone(), "1".into(), Some(TTL), None, default_deadline()).await.unwrap();
+    cluster
+        .group(0)
+        .set(key.clone(), NewValue { ttl: Some(TTL), ..Bytes::from("1").into() }, default_deadline())
+        .await
+        .unwrap();
 }
 
 /// Sets a counter at the node 0, and increments it while the node 1 gets no messages. By that node's clock, it thus
@@ -43,7 +50,7 @@ async fn an_expired_value_does_not_return_with_a_new_primary() {
         sleep_until(set_with_late_backup(&cluster, &key).await).await;
         assert_eq!(cluster.value(0, &key).await, None);
         cluster.nodes[0].roles().leave();
-        cluster.group(0).wait_until_handed_over().await;
+        cluster.key_value(0).wait_until_handed_over().await;
         assert_eq!(cluster.increment(1, &key).await, Ok(1));
     }
 }
@@ -75,7 +82,12 @@ async fn a_value_that_is_renewed_just_in_time_is_never_missing() {
     let renew = async {
         sleep_until(expiry - MILLISECOND * 2).await;
         let renewal = Action::Expire(Some(TTL)).into();
-        cluster.group(0).apply(key.clone(), renewal, None, default_deadline()).await.unwrap().unwrap();
+        cluster
+            .key_value(0)
+            .apply(&key, renewal, None, Returning::Value, default_deadline().into())
+            .await
+            .unwrap()
+            .unwrap();
     };
     let read = async {
         while Instant::now() < expiry + TTL / 2 {

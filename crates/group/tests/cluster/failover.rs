@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::join_all;
 use groupcache_group::group::{GetError, RemoveError, SetError};
 use groupcache_group::leases::DEFAULT_BOUND;
@@ -16,10 +17,7 @@ impl Cluster {
     /// How long a Set takes, which must succeed.
     pub(crate) async fn timed_put(&self, at: usize, key: &Key) -> Duration {
         let began = Instant::now();
-        assert_eq!(
-            self.group(at).set(key.clone(), "new".into(), None, None, default_deadline()).await,
-            Ok(())
-        );
+        assert_eq!(self.group(at).set(key.clone(), Bytes::from("new"), default_deadline()).await, Ok(()));
         began.elapsed()
     }
 
@@ -196,7 +194,7 @@ async fn l6_a_broken_link_excludes_one_end_once_and_costs_no_entry() {
     let keys = keys(30);
     cluster.put_all(&keys, "new").await;
     cluster.break_link("n0", "n1");
-    cluster.wait_until(|| cluster.group(1).waiting_for().is_some()).await;
+    cluster.wait_until(|| cluster.key_value(1).waiting_for().is_some()).await;
     for key in &keys {
         sleep(WINDOW).await;
         cluster.assert_values(&[0, 2], std::slice::from_ref(key), Some("new")).await;
@@ -205,7 +203,7 @@ async fn l6_a_broken_link_excludes_one_end_once_and_costs_no_entry() {
     }
     let key = cluster.key_owned_by(&[0]);
     let began = Instant::now();
-    let refused = cluster.group(1).set(key.clone(), "v".into(), None, None, default_deadline()).await;
+    let refused = cluster.group(1).set(key.clone(), Bytes::from("v"), default_deadline()).await;
     assert_eq!(refused, Err(SetError::Remove(RemoveError::NotReady)));
     assert_eq!(cluster.get(1, &key).await, Err(GetError::NotReady));
     assert!(began.elapsed() < WINDOW / 2);

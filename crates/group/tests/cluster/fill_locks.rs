@@ -4,7 +4,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
-use groupcache_group::group::{Answer, FillError, FillLock, GetError, GetOrLock, QuorumLoss, Settings};
+use groupcache_group::group::{
+    Answer, FillError, FillLock, GetError, GetOrLock, Group, QuorumLoss, Settings,
+};
 use groupcache_group::loader::{LoadError, Loaded};
 use groupcache_group::peer::{FetchOutcome, FetchRequest};
 use groupcache_group::replica::Filling;
@@ -17,6 +19,18 @@ use crate::network::{Cluster, Message, default_deadline, key};
 use crate::replicated::{replicated, replicated_cluster, wait_until_in_sync};
 use crate::source::unavailable;
 
+async fn get_or_fill<R>(
+    group: &Group,
+    key: Key,
+    load: impl FnOnce() -> R,
+    deadline: Instant,
+) -> Result<Answer, GetError>
+where
+    R: Future<Output = Result<Loaded, LoadError>>,
+{
+    group.key_value().unwrap().get_or_fill(&key, load, deadline).await
+}
+
 impl Cluster {
     async fn fill(
         &self,
@@ -27,12 +41,14 @@ impl Cluster {
     ) -> Result<(), FillError> {
         let token = lock.token.clone();
         let outcome = Some(Outcome::Value(value.into()));
-        self.group(at).fill(Filling { key: key.clone(), token, outcome, ttl: None }, default_deadline()).await
+        self.key_value(at)
+            .fill(Filling { key: key.clone(), token, outcome, ttl: None }, default_deadline())
+            .await
     }
 
     /// Gets a missing key, and returns its fill lock.
     async fn acquire_fill_lock(&self, at: usize, key: &Key) -> FillLock {
-        match self.group(at).get_or_lock(key.clone(), default_deadline()).await.unwrap() {
+        match self.key_value(at).get_or_lock(key, default_deadline()).await.unwrap() {
             GetOrLock::Turn(lock) => lock,
             GetOrLock::Answer(answer) => panic!("{answer:?}"),
         }
@@ -55,7 +71,7 @@ async fn a_missing_key_is_filled_once_for_callers_at_all_nodes() {
     for name in ["a", "b", "c"] {
         let get = |n: usize| cluster.group(n % 3);
         let groups: Vec<_> = (0..30).map(get).collect();
-        let answers = groups.iter().map(|group| group.get_or_fill(key(name), load, default_deadline()));
+        let answers = groups.iter().map(|group| get_or_fill(group, key(name), load, default_deadline()));
         for answer in join_all(answers).await {
             assert_eq!(outcome(answer), Outcome::Value("computed".into()));
         }
@@ -105,10 +121,10 @@ async fn a_failed_fill_is_returned_to_its_caller_and_the_next_one_tries_immediat
     let one = cluster.group(0);
     let other = cluster.group(1);
     let down = LoadError::Failed { code: 14, message: "the source is down".into() };
-    let fails = one.get_or_fill(key("k"), || async { Err(down.clone()) }, default_deadline());
+    let fails = get_or_fill(&one, key("k"), || async { Err(down.clone()) }, default_deadline());
     assert_eq!(fails.await, Err(GetError::Load(down.clone())));
     let started = Instant::now();
-    let missing = other.get_or_fill(key("k"), || async { Ok(Loaded::not_found()) }, default_deadline());
+    let missing = get_or_fill(&other, key("k"), || async { Ok(Loaded::not_found()) }, default_deadline());
     assert_eq!(outcome(missing.await), Outcome::NotFound);
     assert!(started.elapsed() < Duration::from_secs(1));
 }
@@ -125,7 +141,7 @@ async fn a_late_value_is_stored_unless_the_key_has_changed() {
             cluster.remove(2, &key).await.unwrap();
         }
         let third = cluster.group(2);
-        let waits = third.get_or_lock(key.clone(), default_deadline());
+        let waits = third.key_value().unwrap().get_or_lock(&key, default_deadline());
         let fill = async {
             sleep(Duration::from_millis(100)).await;
             cluster.fill(0, &key, &first, "late").await.unwrap();
@@ -155,7 +171,7 @@ async fn a_fill_lock_lasts_as_long_as_its_caller_computes() {
     };
     let key = cluster.key_owned_by(&[0]);
     let groups = [cluster.group(1), cluster.group(2), cluster.group(0)];
-    let answers = groups.iter().map(|group| group.get_or_fill(key.clone(), load, long_deadline()));
+    let answers = groups.iter().map(|group| get_or_fill(group, key.clone(), load, long_deadline()));
     for answer in join_all(answers).await {
         assert_eq!(outcome(answer), Outcome::Value("computed".into()));
     }
@@ -173,12 +189,13 @@ async fn a_remove_or_flush_passes_the_fill_lock_to_a_waiting_caller() {
         let invalidate = async {
             sleep(Duration::from_millis(100)).await;
             if flushes {
-                group.flush(default_deadline()).await.unwrap();
+                group.flush(None, default_deadline()).await.unwrap();
             } else {
                 cluster.remove(2, &key).await.unwrap();
             }
             let invalidated = Instant::now();
-            let extended = group.extend_fill_lock(key.clone(), hung.token.clone(), default_deadline()).await;
+            let extended =
+                group.key_value().unwrap().extend_fill_lock(&key, &hung.token, default_deadline()).await;
             assert_eq!(extended, Err(FillError::Lapsed));
             invalidated
         };
@@ -199,7 +216,8 @@ async fn callers_that_wait_at_one_node_share_their_requests_to_the_owner() {
     let before = cluster.network.count(Message::KeyValue, "n0");
     let group = cluster.group(1);
     let get = || {
-        group.get_or_fill(
+        get_or_fill(
+            &group,
             key.clone(),
             || async { panic!("another caller holds the fill lock") },
             default_deadline(),
@@ -231,7 +249,7 @@ async fn the_fill_lock_of_a_cancelled_caller_passes_to_the_next_one() {
                 started.send(()).unwrap();
                 std::future::pending().await
             };
-            group.get_or_fill(key, load, default_deadline()).await
+            get_or_fill(&group, key.clone(), load, default_deadline()).await
         });
         has_started.await.unwrap();
         fill.abort();
@@ -257,13 +275,14 @@ async fn a_fill_is_finished_after_its_caller_has_cancelled() {
         outcome: Some(Outcome::Value("stored".into())),
         ttl: None,
     };
-    let fill = tokio::spawn(async move { group.fill(filling, default_deadline()).await });
+    let fill =
+        tokio::spawn(async move { group.key_value().unwrap().fill(filling, default_deadline()).await });
     cluster.network.wait_for_messages(Message::KeyValue, "n1", count + 1).await;
     fill.abort();
     assert!(fill.await.unwrap_err().is_cancelled());
     cluster.network.release(Message::KeyValue, "n1");
     let started = Instant::now();
-    let answer = cluster.group(2).get_or_lock(key, default_deadline()).await.unwrap();
+    let answer = cluster.key_value(2).get_or_lock(&key, default_deadline()).await.unwrap();
     assert!(
         matches!(answer, GetOrLock::Answer(answer) if answer.entry.outcome == Outcome::Value("stored".into()))
     );
@@ -293,9 +312,9 @@ async fn gets_that_may_fill_a_key_are_counted_with_one_result() {
     let cluster = replicated_cluster(3).await;
     let group = cluster.group(0);
     let load = || async { Ok(Loaded::value("computed")) };
-    let gets = (0..10).map(|n| group.get_or_fill(key(&format!("key-{}", n % 2)), load, default_deadline()));
+    let gets = (0..10).map(|n| get_or_fill(&group, key(&format!("key-{}", n % 2)), load, default_deadline()));
     assert!(join_all(gets).await.into_iter().all(|answer| answer.is_ok()));
-    let fails = group.get_or_fill(key("fails"), || async { Err(unavailable()) }, default_deadline());
+    let fails = get_or_fill(&group, key("fails"), || async { Err(unavailable()) }, default_deadline());
     assert_eq!(fails.await, Err(GetError::Load(unavailable())));
     cluster.acquire_fill_lock(0, &key("turn")).await;
     let stats = group.stats();

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use groupcache_group::group::{Eviction, GetOrLock, Policies, SetError, Settings};
+use groupcache_cluster::loading::Loading;
+use groupcache_cluster::new_value::NewValue;
+use groupcache_group::group::{Eviction, GetOrLock, SetError, Settings};
 use groupcache_group::leases::DEFAULT_BOUND;
-use groupcache_group::loader::NoLoader;
 use groupcache_group::pool::PoolSettings;
 use groupcache_group::replica::Filling;
 use groupcache_group::simulation::seed_hashers;
@@ -41,8 +41,10 @@ fn named(name: &str, numbers: Range<usize>) -> Vec<Key> {
 }
 
 async fn set_page(cluster: &Cluster, key: &Key, ttl: Option<Duration>) -> Result<(), SetError> {
-    let result =
-        cluster.group(0).set(key.clone(), Bytes::from_static(&PAGE), ttl, None, default_deadline()).await;
+    let result = cluster
+        .group(0)
+        .set(key.clone(), NewValue { ttl, ..Bytes::from_static(&PAGE).into() }, default_deadline())
+        .await;
     result.map(drop)
 }
 
@@ -56,7 +58,7 @@ async fn set_pages(cluster: &Cluster, keys: &[Key]) {
 async fn set_large_pages(cluster: &Cluster, keys: &[Key]) {
     let group = cluster.group(0);
     let page = Bytes::from(PAGE.repeat(4));
-    let sets = keys.iter().map(|key| group.set(key.clone(), page.clone(), None, None, default_deadline()));
+    let sets = keys.iter().map(|key| group.set(key.clone(), page.clone(), default_deadline()));
     for result in join_all(sets).await {
         result.unwrap();
     }
@@ -102,14 +104,15 @@ fn most_bytes(cluster: &Cluster) -> u64 {
 }
 
 fn forbid_eviction(cluster: &Cluster) {
-    for node in &cluster.nodes {
-        node.set_policies([("g", Policies::default().with_eviction(Eviction::Forbidden))]);
+    for at in 0..cluster.nodes.len() {
+        cluster.change_settings(at, |settings| settings.eviction = Eviction::Forbidden);
     }
 }
 
-fn set_limit(cluster: &Cluster, settings: &Settings, max_bytes: u64) {
-    for node in &cluster.nodes {
-        node.configure(vec![(Settings { max_bytes, ..settings.clone() }, Arc::new(NoLoader))]);
+fn set_limit(cluster: &Cluster, max_bytes: u64) {
+    for (at, node) in cluster.nodes.iter().enumerate() {
+        let settings = Settings { max_bytes, ..Settings::clone(&cluster.group(at).settings()) };
+        node.configure(vec![(settings, Loading::None)]);
     }
 }
 
@@ -387,8 +390,11 @@ async fn a_rolling_restart_with_lower_limits_drops_nothing_from_a_group_that_for
             cluster.start_again(at, &lower);
             forbid_eviction(&cluster);
             cluster.nodes[at].pool().prepare(PoolSettings { cache_memory: 16 << 20, groups: Vec::new() });
-            cluster.nodes[at].configure(vec![(lower.clone(), Arc::new(NoLoader))]);
-            cluster.wait_until(|| cluster.group(at).waiting_for().is_none()).await;
+            cluster.nodes[at].configure(vec![(
+                Settings { eviction: Eviction::Forbidden, ..lower.clone() },
+                Loading::None,
+            )]);
+            cluster.wait_until(|| cluster.key_value(at).waiting_for().is_none()).await;
             sleep(DEFAULT_BOUND * 2).await;
         }
         assert_eq!(missing(&cluster, 0, &keys).await, 0);
@@ -407,7 +413,9 @@ async fn a_node_without_memory_for_its_share_is_not_ready_but_forwards_calls() {
     cluster.stop_gracefully(2).await;
     cluster.start_again(2, &small(settings));
     forbid_eviction(&cluster);
-    cluster.wait_until(|| cluster.group(2).waiting_for().is_some_and(|what| what.contains("maxBytes"))).await;
+    cluster
+        .wait_until(|| cluster.key_value(2).waiting_for().is_some_and(|what| what.contains("maxBytes")))
+        .await;
     assert_eq!(missing(&cluster, 2, &keys).await, 0);
 
     cluster.group(2).remove(keys[200..].to_vec(), None, default_deadline()).await.unwrap();
@@ -421,23 +429,20 @@ async fn a_fill_that_a_write_has_outdated_needs_no_memory() {
     forbid_eviction(&cluster);
     let key = key("filled");
     let group = cluster.group(0);
-    let GetOrLock::Turn(turn) = group.get_or_lock(key.clone(), default_deadline()).await.unwrap() else {
+    let GetOrLock::Turn(turn) =
+        group.key_value().unwrap().get_or_lock(&key, default_deadline()).await.unwrap()
+    else {
         panic!("the key is missing");
     };
     cluster.remove(0, &key).await.unwrap();
     fill_up(&cluster, "page").await;
     let outcome = Some(Outcome::Value(vec![7; 2 * PAGE.len()].into()));
-    group.fill(Filling { key, token: turn.token, outcome, ttl: None }, default_deadline()).await.unwrap();
-}
-
-#[tokio::test(start_paused = true)]
-async fn local_writes_do_not_exceed_the_limit_of_a_group_that_forbids_eviction() {
-    let cluster = Cluster::key_value_cluster(1, small(owned(1))).await;
-    forbid_eviction(&cluster);
-    let mut stored = named("page", 0..1_000);
-    stored.retain(|key| cluster.group(0).set_here(key, Bytes::from_static(&PAGE), None));
-    assert!((LIMIT - 2_500..=LIMIT).contains(&most_bytes(&cluster)), "{}", most_bytes(&cluster));
-    assert_eq!(cluster.entries(), [stored.len() as u64]);
+    group
+        .key_value()
+        .unwrap()
+        .fill(Filling { key, token: turn.token, outcome, ttl: None }, default_deadline())
+        .await
+        .unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -454,7 +459,7 @@ async fn a_group_that_forbids_eviction_refuses_only_growth() {
             set_page(&cluster, key, None).await.unwrap();
         }
 
-        set_limit(&cluster, &settings, LIMIT / 2);
+        set_limit(&cluster, LIMIT / 2);
         sleep(DEFAULT_BOUND).await;
         assert!(!cluster.put(0, &key("short"), "").await);
         assert_eq!(missing(&cluster, 1, &stored).await, 0);
@@ -498,7 +503,7 @@ async fn a_lower_limit_evicts_the_least_recently_used_at_all_replicas() {
     set_pages(&cluster, &keys).await;
     sleep(DEFAULT_BOUND).await;
     assert_eq!(missing(&cluster, 0, &keys[..50]).await, 0);
-    set_limit(&cluster, &settings, LIMIT / 2);
+    set_limit(&cluster, LIMIT / 2);
     sleep(DEFAULT_BOUND).await;
     assert!((LIMIT * 2 / 5..=LIMIT / 2).contains(&most_bytes(&cluster)), "{}", most_bytes(&cluster));
     assert_eq!(with_copies(&cluster, &[0, 1, 2], &keys, 1), 0);

@@ -17,7 +17,7 @@ pub(crate) async fn set_large_values(cluster: &Cluster, count: usize) -> Vec<Key
     let keys: Vec<Key> = (0..count).map(|n| key(&format!("key-{n}"))).collect();
     let set = keys.iter().map(async |key| {
         let value = Bytes::from(vec![7; VALUE_BYTES]);
-        cluster.group(0).set(key.clone(), value, None, None, default_deadline()).await.unwrap();
+        cluster.group(0).set(key.clone(), value, default_deadline()).await.unwrap();
     });
     join_all(set).await;
     keys

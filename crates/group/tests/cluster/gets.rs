@@ -82,7 +82,10 @@ async fn every_get_ends_at_its_own_deadline() {
         let key = key.clone();
         async move {
             let deadline = started + Duration::from_millis(ms);
-            assert_eq!(group.get(key, Origin::Client, deadline).await, Err(GetError::DeadlineExceeded));
+            assert_eq!(
+                group.get(key, Origin::Client, deadline).await,
+                Err(GetError::DeadlineExceeded.into())
+            );
             assert!(Instant::now() <= deadline + Duration::from_millis(2));
         }
     });
@@ -242,9 +245,9 @@ async fn a_node_without_a_membership_is_not_ready() {
         std::sync::Arc::new(groupcache_group::peer::NoPeers),
         groupcache_group::leases::Leases::standalone(),
     );
-    groups.configure(vec![(settings(), cluster.source.clone())]);
+    groups.configure(vec![(settings(), cluster.loading())]);
     let group = groups.get(GROUP).unwrap();
-    assert_eq!(group.get(key("k"), Origin::Client, default_deadline()).await, Err(GetError::NotReady));
+    assert_eq!(group.get(key("k"), Origin::Client, default_deadline()).await, Err(GetError::NotReady.into()));
     assert_eq!(group.stats().not_ready, 1);
 }
 

@@ -18,7 +18,7 @@ impl Cluster {
     pub(crate) async fn stop_gracefully(&self, at: usize) {
         let name = format!("n{at}");
         self.nodes[at].roles().leave();
-        self.group(at).wait_until_handed_over().await;
+        self.key_value(at).wait_until_handed_over().await;
         self.nodes[at].release_lease();
         let process = Process { node: &name, boot: self.network.boot(&name) };
         let same_list = self.nodes.iter().filter(|node| {

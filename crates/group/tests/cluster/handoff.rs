@@ -75,7 +75,7 @@ async fn keys_are_handed_off_to_a_new_owner_before_any_get() {
 async fn the_most_used_keys_come_first_and_what_does_not_fit_is_reported() {
     let mut cluster = three_active_and_one_joining(settings()).await;
     let small = Settings { max_keys: Some(100), hot_percent: 0, ..settings() };
-    cluster.nodes[3].configure(vec![(small, cluster.source.clone())]);
+    cluster.nodes[3].configure(vec![(small, cluster.loading())]);
     let keys = keys_that_move(400);
     get_all(&cluster, 0, &keys).await;
     get_all(&cluster, 0, &keys[200..]).await;

@@ -1,8 +1,9 @@
 //! What key-value groups report about their replicas, their balance and their history.
 
 use groupcache_group::group::Settings;
-use groupcache_group::health::{self, Health, LayoutChanges, Redundancy, Replication};
 use groupcache_group::leases::DEFAULT_BOUND;
+use groupcache_key_value::LayoutChanges;
+use groupcache_key_value::health::{Health, Redundancy, Replication};
 use groupcache_ring::State;
 use tokio::time::sleep;
 
@@ -10,7 +11,7 @@ use crate::network::{Cluster, Message, default_deadline};
 use crate::partitioned::{keys, owned};
 
 fn health(cluster: &Cluster, at: usize) -> Health {
-    health::of(&[cluster.group(at)]).remove(0)
+    cluster.key_value(at).health()
 }
 
 async fn wait_for(cluster: &Cluster, redundancy: Redundancy) -> Replication {
@@ -61,7 +62,7 @@ async fn one_node_is_too_few_only_for_two_copies() {
 async fn a_flush_is_no_reset_and_a_drain_is_no_failover() {
     let mut cluster = Cluster::key_value_cluster(4, owned(2)).await;
     let before = health(&cluster, 0).changes;
-    cluster.group(0).flush(default_deadline()).await.unwrap();
+    cluster.group(0).flush(None, default_deadline()).await.unwrap();
     cluster.set_state(2, 3, State::Draining);
     cluster.wait_for_partitions().await;
     let expected = LayoutChanges { failovers: 0, migrations: before.migrations + 1, resets: 0 };

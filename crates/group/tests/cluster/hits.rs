@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_cluster::loading::Loading;
 use groupcache_group::group::{GetError, Origin, Settings, Source};
 use groupcache_group::loader::{FnLoader, LoadError, Loaded};
 use groupcache_group::value::Outcome;
@@ -41,7 +42,7 @@ async fn a_string_is_a_valid_key_unless_it_is_empty_or_too_long() {
     assert_eq!((loaded.source, hit.source), (Source::Loader, Source::Main));
     assert_eq!(group.get(&"k".to_owned(), Origin::Client, soon).await.unwrap().entry, loaded.entry);
     for text in [String::new(), "k".repeat(group.settings().max_key_bytes + 1)] {
-        let refused = group.get(&text, Origin::Client, soon).await;
+        let refused = group.get(&text, Origin::Client, soon).await.map_err(|failure| failure.error);
         assert!(matches!(refused, Err(GetError::Load(LoadError::Failed { code: 3, .. }))), "{refused:?}");
     }
     assert_eq!(cluster.source.loads(), 1);
@@ -168,7 +169,7 @@ async fn new_settings_and_loaders_apply_immediately_and_keep_the_entries() {
     cluster.get(0, &key("old")).await.unwrap();
     let other = Arc::new(FnLoader::new("other", |_| async { Ok(Loaded::value("new")) }));
     let changed = Settings { ttl: Some(MINUTE), aliases: vec!["other name".into()], ..settings() };
-    cluster.nodes[0].configure(vec![(changed.clone(), other.clone())]);
+    cluster.nodes[0].configure(vec![(changed.clone(), Loading::ByLoader(other.clone()))]);
     assert!(Arc::ptr_eq(&group, &cluster.group(0)));
     assert!(Arc::ptr_eq(&group, &cluster.nodes[0].get("other name").unwrap()));
     assert_eq!(source_of(&cluster, 0, &key("old")).await, Source::Main);
@@ -176,7 +177,7 @@ async fn new_settings_and_loaders_apply_immediately_and_keep_the_entries() {
     assert_eq!(new.outcome, Outcome::Value("new".into()));
     assert!(new.remaining(Instant::now()).unwrap() <= MINUTE);
 
-    cluster.nodes[0].configure(vec![(Settings { max_bytes: 1 << 20, ..changed }, other)]);
+    cluster.nodes[0].configure(vec![(Settings { max_bytes: 1 << 20, ..changed }, Loading::ByLoader(other))]);
     assert_eq!(group.sizes().main_entries, 2);
     assert_eq!(source_of(&cluster, 0, &key("old")).await, Source::Main);
     cluster.nodes[0].configure(Vec::new());

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use groupcache_group::explanation::NotCached;
 use groupcache_group::group::Settings;
 use groupcache_group::value::Key;
@@ -67,7 +68,7 @@ async fn owners_copies_waiting_gets_and_the_last_load_are_explained() {
     let owner = explain(1);
     assert_eq!((owner.copy, owner.is_hot, owner.not_cached), (Some(answer.unwrap().entry), false, None));
     let took = owner.last_load.unwrap().duration.unwrap();
-    let [(rounded, 1)] = cluster.group(1).load_times()[..] else { panic!("not one load") };
+    let [(rounded, 1)] = cluster.read_through(1).load_times()[..] else { panic!("not one load") };
     assert!(
         took >= Duration::from_millis(300) && (took..=took * 9 / 8).contains(&rounded),
         "{took:?} {rounded:?}"
@@ -106,10 +107,10 @@ async fn inspection_explains_why_an_entry_is_gone() {
         assert_eq!(group.explain(&k).not_cached, None, "before {reason:?}");
         match reason {
             NotCached::Removed => cluster.remove(0, &k).await.unwrap(),
-            NotCached::Emptied => group.flush(default_deadline()).await.unwrap(),
+            NotCached::Emptied => group.flush(None, default_deadline()).await.unwrap(),
             NotCached::Expired => advance_in_steps(ttl).await,
             // A Set, because the record of a load could displace that of the key.
-            _ => group.set(key("other"), "v".into(), None, None, default_deadline()).await.unwrap(),
+            _ => group.set(key("other"), Bytes::from("v"), default_deadline()).await.unwrap(),
         }
         assert_eq!(group.explain(&k).not_cached, Some(reason));
     }

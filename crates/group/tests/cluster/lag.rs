@@ -83,7 +83,7 @@ async fn a_value_with_an_older_version_than_a_remove_is_never_kept() {
     let key = cluster.key_owned_by(&[1]);
     cluster.get(1, &key).await.unwrap();
     for at in 0..2 {
-        cluster.group(at).purge(&PurgeTarget::Keys([key.clone()].into()), WINDOW, Some(1), false);
+        cluster.read_through(at).purge(&PurgeTarget::Keys([key.clone()].into()), WINDOW, Some(1), false);
     }
     // The source answers from a replica that stays behind for a long time.
     advance_in_steps(WINDOW * 60).await;

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::join_all;
-use groupcache_group::group::{NearCache, Policies, QuorumLoss, RemoveError, Settings};
+use groupcache_group::group::{NearCache, QuorumLoss, RemoveError, Settings};
 use groupcache_group::leases::predecessor;
 use groupcache_group::lending::{Copies, MAX_LEASE};
 use groupcache_group::peer::{
@@ -24,7 +25,7 @@ const BRIEF: Duration = Duration::from_millis(25);
 const OWNER: usize = 1;
 
 fn set_near_cache(cluster: &Cluster, at: usize, near_cache: NearCache) {
-    cluster.group(at).set_policies(Policies::default().with_near_cache(near_cache));
+    cluster.change_settings(at, |settings| settings.near_cache = near_cache);
 }
 
 /// Three nodes that lend, and a client with a copy of a key.
@@ -64,10 +65,10 @@ impl Write {
         let group = cluster.group(at);
         match self {
             Write::Remove => cluster.remove(at, key).await.unwrap(),
-            Write::Set => group.set(key.clone(), "set".into(), None, None, default_deadline()).await.unwrap(),
+            Write::Set => group.set(key.clone(), Bytes::from("set"), default_deadline()).await.unwrap(),
             Write::Tag => cluster.remove_matching(at, tag("t")).await,
             Write::Prefix => cluster.remove_matching(at, prefix("key-")).await,
-            Write::Flush => group.flush(default_deadline()).await.unwrap(),
+            Write::Flush => group.flush(None, default_deadline()).await.unwrap(),
         }
         started.elapsed()
     }
@@ -152,7 +153,7 @@ async fn n3_a_closed_stream_and_an_eviction_forget_no_holder() {
     let (cluster, client, key) = start().await;
     let lease_end = client.stream.lock().lease_end;
     drop(client);
-    cluster.group(OWNER).configure(Settings { max_bytes: 0, ..settings() }, cluster.source.clone());
+    cluster.change_settings(OWNER, |settings| settings.max_bytes = 0);
     sleep(WINDOW * 2).await;
     assert_eq!(cluster.group(OWNER).sizes().main_entries, 0);
     Write::Remove.run(&cluster, 0, &key).await;
@@ -207,7 +208,7 @@ async fn invalidations_that_pile_up_become_one_recall() {
     cluster.nodes[OWNER].lender().set_budget(8 << 10);
     client.freeze();
     for _ in 0..1000 {
-        cluster.group(OWNER).purge(&PurgeTarget::Matching(prefix("other")), WINDOW, None, false);
+        cluster.read_through(OWNER).purge(&PurgeTarget::Matching(prefix("other")), WINDOW, None, false);
     }
     client.resume();
     eventually(|| !client.serves(&key)).await;
@@ -395,11 +396,7 @@ async fn edits_that_outdate_copies_drop_them() {
     let edits: [fn(&Cluster); 4] = [
         |cluster| set_near_cache(cluster, OWNER, NearCache::Unleased),
         |cluster| cluster.nodes[OWNER].configure(Vec::new()),
-        |cluster| {
-            cluster
-                .group(OWNER)
-                .configure(Settings { ttl: Some(WINDOW), ..settings() }, cluster.source.clone());
-        },
+        |cluster| cluster.change_settings(OWNER, |settings| settings.ttl = Some(WINDOW)),
         |cluster| cluster.nodes[OWNER].adopt(view("n1", 2, &cluster.members[..1])),
     ];
     for edit in edits {
@@ -422,7 +419,7 @@ async fn a_remove_waits_for_copies_from_before_lending_or_their_alias_ended() {
     client.borrow(&key).await.unwrap();
     client.freeze();
     for node in &cluster.nodes {
-        node.configure(vec![(settings(), cluster.source.clone())]);
+        node.configure(vec![(Settings { near_cache: NearCache::Leased, ..settings() }, cluster.loading())]);
     }
     assert_eq!(client.borrow(&key).await, None);
     (0..3).for_each(|at| set_near_cache(&cluster, at, NearCache::Unleased));

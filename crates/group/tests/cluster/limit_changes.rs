@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_cluster::loading::Loading;
 use groupcache_group::group::{Group, Origin, Settings};
 use groupcache_group::loader::{FnLoader, Loaded, Loader};
 use tokio::time::{Instant, sleep};
@@ -40,7 +41,7 @@ async fn no_change_of_a_limit_drops_an_entry_that_still_fits() {
         Settings { max_value_bytes: 400_000, ..settings.clone() },
         Settings { max_key_bytes: 8_192, ..settings },
     ] {
-        group.configure(changed.clone(), loader.clone());
+        group.configure(changed.clone(), &Loading::ByLoader(loader.clone()));
         sleep(2 * SECOND).await;
         assert_eq!(group.sizes().main_entries, entries, "{changed:?}");
     }
@@ -52,7 +53,7 @@ async fn an_idle_group_shrinks_to_a_lower_limit_and_keeps_the_most_used_entries(
     let group = Group::alone(Settings::new("g", 2 * MIB), loader.clone());
     read(&group, 0..1_700).await;
     read(&group, 0..400).await;
-    group.configure(Settings::new("g", MIB), loader);
+    group.configure(Settings::new("g", MIB), &Loading::ByLoader(loader));
     sleep(SECOND / 100).await;
     assert!((MIB * 99 / 100..=MIB).contains(&group.sizes().main_bytes));
     assert_eq!(read(&group, 0..400).await, 0);

@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use groupcache_cluster::loading::Loading;
 use groupcache_group::group::{Mode, Settings};
 use groupcache_group::groups::Groups;
 use groupcache_group::handoff::{self, Page, PageRequest};
 use groupcache_group::leases::{DEFAULT_BOUND, Leases, heartbeats};
-use groupcache_group::loader::{Loader, NoLoader};
 use groupcache_group::peer::{
     Answer, Call, FetchOutcome, KeyValueAnswer, PeerError, Peers, Process, RelayRequest, Reply, Request,
     with_deadline,
@@ -164,8 +164,8 @@ impl Cluster {
         groups.leases().set_bounds(bound, bound);
         self.heartbeats.insert(at, tokio::spawn(heartbeats::renew_forever(groups.clone())).abort_handle());
         let has_none = settings.mode == Mode::Replicated || settings.aliases == [KEY_VALUE_ALIAS];
-        let loader: Arc<dyn Loader> = if has_none { Arc::new(NoLoader) } else { self.source.clone() };
-        groups.configure(vec![(settings.clone(), loader)]);
+        let loading = if has_none { Loading::None } else { self.loading() };
+        groups.configure(vec![(settings.clone(), loading)]);
         self.network.nodes.lock().insert(me, groups.clone());
         groups
     }

@@ -111,7 +111,12 @@ async fn k2_a_fetch_in_the_window_is_neither_shared_nor_kept() {
     let cluster = Cluster::start(2).await;
     cluster.source.set_max_keys(100);
     let keys = cluster.keys_owned_by(&[1], 3);
-    cluster.group(0).purge(&PurgeTarget::Keys(keys.clone().into()), Duration::from_secs(1), None, false);
+    cluster.read_through(0).purge(
+        &PurgeTarget::Keys(keys.clone().into()),
+        Duration::from_secs(1),
+        None,
+        false,
+    );
     let answers = join_all((0..4).map(|_| cluster.get_many(0, &keys))).await;
     assert!(answers.iter().flatten().all(Result::is_ok));
     assert_eq!(cluster.network.count(Message::FetchMany, "n1"), 4);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use groupcache_group::group::{GetError, Origin, Source};
 use groupcache_ring::State;
 use tokio::time::Instant;
@@ -213,7 +214,7 @@ async fn a_set_is_stored_while_its_owner_waits_for_a_lease_under_a_new_membershi
     let key = cluster.key_owned_by(&[2]);
     cluster.network.hold_heartbeats();
     cluster.adopt(2, vec![member(0, State::Draining), member(1, State::Active), member(2, State::Active)]);
-    cluster.group(2).set(key.clone(), "new".into(), None, None, default_deadline()).await.unwrap();
+    cluster.group(2).set(key.clone(), Bytes::from("new"), default_deadline()).await.unwrap();
     assert!(cluster.group(2).cached(key.as_bytes(), Origin::Client).is_none(), "it has no lease");
 
     for node in ["n0", "n1", "n2"] {

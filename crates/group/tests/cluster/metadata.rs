@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use groupcache_group::group::{Expiry, Origin, ServeError, Served, Settings, Source, Update};
+use bytes::Bytes;
+use groupcache_cluster::new_value::NewValue;
+use groupcache_group::group::{Answer, Expiry, GetFailure, Origin, Settings, Source, Update};
 use groupcache_group::metadata::Metadata;
 use groupcache_group::value::{Entry, Key, Outcome};
 
@@ -20,8 +22,8 @@ pub(crate) fn typed(content_type: &str) -> Metadata {
     metadata
 }
 
-pub(crate) async fn serve(cluster: &Cluster, at: usize, key: &Key) -> Result<Served, ServeError> {
-    cluster.group(at).serve(key, Origin::Client, default_deadline()).await
+pub(crate) async fn serve(cluster: &Cluster, at: usize, key: &Key) -> Result<Answer, GetFailure> {
+    cluster.group(at).get(key, Origin::Client, default_deadline()).await
 }
 
 async fn assert_metadata_everywhere(cluster: &Cluster, key: &Key, metadata: &Metadata) {
@@ -59,8 +61,7 @@ async fn batches_and_negative_entries_have_metadata() {
     cluster.source.set_max_keys(10);
     let keys = [cluster.keys_owned_by(&[0], 3), cluster.keys_owned_by(&[1], 3)].concat();
     for is_hit in [false, true] {
-        let results =
-            cluster.group(0).serve_many(&keys, Origin::Client, default_deadline(), usize::MAX).await;
+        let results = cluster.group(0).get_many(&keys, Origin::Client, default_deadline(), usize::MAX).await;
         assert_eq!(results.len(), 6);
         for served in results.into_iter().map(Result::unwrap) {
             assert_eq!(
@@ -106,7 +107,11 @@ async fn a_set_replaces_the_metadata_in_every_kind_of_group() {
             let group = cluster.group(at);
             let deadline = default_deadline();
             group
-                .set_with_metadata(key.clone(), "v".into(), metadata.clone(), None, None, deadline)
+                .set(
+                    key.clone(),
+                    NewValue { metadata: metadata.clone(), ..Bytes::from("v").into() },
+                    deadline,
+                )
                 .await
                 .unwrap();
             assert_metadata_everywhere(&cluster, &key, &metadata).await;
@@ -121,12 +126,19 @@ async fn an_update_keeps_the_metadata_of_an_unchanged_value_and_a_restarted_node
     let group = cluster.group(0);
     let store =
         |value: &'static str| move |_: Option<&Entry>| (Update::Store(value.into(), Expiry::Keep), ());
-    group.update_with_metadata(key.clone(), typed("text/a"), store("a"), default_deadline()).await.unwrap();
-    group.update(key.clone(), store("a"), default_deadline()).await.unwrap();
+    group
+        .set(
+            key.clone(),
+            NewValue { metadata: typed("text/a"), ..Bytes::from("a").into() },
+            default_deadline(),
+        )
+        .await
+        .unwrap();
+    group.key_value().unwrap().update(&key, None, store("a"), default_deadline()).await.unwrap();
     cluster.replace_process(2, 1, &replicated());
     wait_until_in_sync(&cluster, 2).await;
     assert_metadata_everywhere(&cluster, &key, &typed("text/a")).await;
-    group.update(key.clone(), store("b"), default_deadline()).await.unwrap();
+    group.key_value().unwrap().update(&key, None, store("b"), default_deadline()).await.unwrap();
     assert_metadata_everywhere(&cluster, &key, &Metadata::NONE).await;
 }
 

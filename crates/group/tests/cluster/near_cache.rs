@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::future::poll_fn;
 use std::sync::Arc;
 
-use groupcache_group::group::{Origin, Served};
+use groupcache_group::group::{Answer, Origin};
 use groupcache_group::groups::Groups;
-use groupcache_group::lending::{Borrower, Copies, Invalidation, Loan, lend};
+use groupcache_group::lending::{Borrower, Copies, Invalidation, Loan};
 use groupcache_group::peer::{LeaseSecret, PurgeTarget};
 use groupcache_group::value::Key;
 use parking_lot::Mutex;
@@ -30,7 +30,7 @@ pub(crate) struct Stream {
     pub(crate) received: Vec<Invalidation>,
     pub(crate) acknowledges: bool,
     is_resumable: bool,
-    copies: HashMap<Key, (Loan, Served)>,
+    copies: HashMap<Key, (Loan, Answer)>,
 }
 
 impl Client {
@@ -77,15 +77,19 @@ impl Client {
         self.has_lease() && self.stream.lock().copies.contains_key(key)
     }
 
-    pub(crate) async fn get(&self, key: &Key) -> Served {
-        self.node.get(GROUP).unwrap().serve(key, Origin::Client, default_deadline()).await.unwrap()
+    pub(crate) async fn get(&self, key: &Key) -> Answer {
+        self.node.get(GROUP).unwrap().get(key, Origin::Client, default_deadline()).await.unwrap()
     }
 
     /// Asks for the loan of an answer, and keeps the copy.
-    pub(crate) fn keep(&self, key: &Key, answer: Served) -> Option<Loan> {
+    pub(crate) fn keep(&self, key: &Key, answer: Answer) -> Option<Loan> {
         let mut stream = self.stream.lock();
-        let loan =
-            lend(&self.node.get(GROUP).unwrap(), &stream.borrower, self.group, key.as_bytes(), &answer)?;
+        let loan = self.node.get(GROUP).unwrap().read_through().unwrap().lend(
+            &stream.borrower,
+            self.group,
+            key.as_bytes(),
+            &answer,
+        )?;
         stream.copies.insert(key.clone(), (loan, answer));
         Some(loan)
     }
@@ -122,7 +126,7 @@ async fn run(stream: Arc<Mutex<Stream>>) {
     }
 }
 
-fn covers(invalidation: &Invalidation, key: &Key, loan: Loan, answer: &Served) -> bool {
+fn covers(invalidation: &Invalidation, key: &Key, loan: Loan, answer: &Answer) -> bool {
     match &invalidation.copies {
         _ if loan.sequence >= invalidation.sequence => false,
         Copies::Below(end) => loan.sequence < *end,

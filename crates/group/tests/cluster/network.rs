@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use groupcache_cluster::loading::Loading;
 use groupcache_group::clock::Clock;
 use groupcache_group::group::{Answer, GetError, Group, Origin, RemoveError, Settings};
 use groupcache_group::groups::Groups;
@@ -12,6 +13,8 @@ use groupcache_group::leases::DEFAULT_BOUND;
 use groupcache_group::peer::PeerError;
 use groupcache_group::value::Key;
 use groupcache_group::view::View;
+use groupcache_key_value::Engine;
+use groupcache_read_through::ReadThrough;
 use groupcache_ring::{Member, Ring, Snapshot, State, Version};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -373,12 +376,33 @@ impl Cluster {
         self.nodes[at].get(GROUP).unwrap()
     }
 
+    pub(crate) fn read_through(&self, at: usize) -> Arc<ReadThrough> {
+        self.group(at).read_through().unwrap().clone()
+    }
+
+    pub(crate) fn key_value(&self, at: usize) -> Arc<Engine> {
+        self.group(at).key_value().unwrap().clone()
+    }
+
+    /// Loading from the cluster's source.
+    pub(crate) fn loading(&self) -> Loading {
+        Loading::ByLoader(self.source.clone())
+    }
+
+    /// Changes the settings of a node's group.
+    pub(crate) fn change_settings(&self, at: usize, change: impl FnOnce(&mut Settings)) {
+        let group = self.group(at);
+        let mut settings = Settings::clone(&group.settings());
+        change(&mut settings);
+        group.configure(settings, &self.loading());
+    }
+
     pub(crate) async fn get(&self, at: usize, key: &Key) -> Result<Answer, GetError> {
-        self.group(at).get(key.clone(), Origin::Client, default_deadline()).await
+        self.get_with_deadline(at, key, default_deadline()).await
     }
 
     pub(crate) async fn remove(&self, at: usize, key: &Key) -> Result<(), RemoveError> {
-        self.group(at).remove(vec![key.clone()], None, default_deadline()).await
+        self.group(at).remove(vec![key.clone()], None, default_deadline()).await.map(drop)
     }
 
     /// A key whose owner, second owner and so on are these nodes.
@@ -397,7 +421,8 @@ impl Cluster {
     }
 
     pub(crate) async fn get_many(&self, at: usize, keys: &[Key]) -> Vec<Result<Answer, GetError>> {
-        self.group(at).get_many(keys, Origin::Client, default_deadline(), usize::MAX).await
+        let results = self.group(at).get_many(keys, Origin::Client, default_deadline(), usize::MAX).await;
+        results.into_iter().map(|result| result.map_err(|failure| failure.error)).collect()
     }
 
     /// Lets every node adopt a membership with these members.
@@ -441,6 +466,6 @@ impl Cluster {
         key: &Key,
         deadline: Instant,
     ) -> Result<Answer, GetError> {
-        self.group(at).get(key.clone(), Origin::Client, deadline).await
+        self.group(at).get(key.clone(), Origin::Client, deadline).await.map_err(|failure| failure.error)
     }
 }

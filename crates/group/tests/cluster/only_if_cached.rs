@@ -1,6 +1,6 @@
 //! A Get without loading answers from this node's caches or the owner's, and never reaches the source.
 
-use groupcache_group::group::{Served, Settings, Source};
+use groupcache_group::group::{Answer, Settings, Source};
 use groupcache_group::value::{Key, Outcome};
 
 use crate::metadata::typed;
@@ -9,8 +9,8 @@ use crate::partitioned::owned;
 use crate::source::Response;
 use crate::stale::{MINUTE, fill_all_nodes, stale};
 
-async fn look(cluster: &Cluster, at: usize, key: &Key) -> Option<Served> {
-    cluster.group(at).serve_without_loading(key.clone(), default_deadline()).await.unwrap()
+async fn look(cluster: &Cluster, at: usize, key: &Key) -> Option<Answer> {
+    cluster.group(at).get_without_loading(key.clone(), default_deadline()).await.unwrap()
 }
 
 async fn sources(cluster: &Cluster, key: &Key) -> [Option<Source>; 2] {

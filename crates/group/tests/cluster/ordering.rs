@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use groupcache_group::group::{Expiry, Settings, Source, UpdateError};
-use groupcache_group::operation::{Action, Condition, Effect, Operation};
+use groupcache_group::operation::{Action, Condition, Operation};
 use groupcache_group::peer::PurgeTarget;
 use groupcache_group::value::Key;
+use groupcache_key_value::results::{Applied, Returning};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::network::{Cluster, Message, WINDOW, default_deadline, key};
@@ -19,8 +20,12 @@ impl Cluster {
         at: usize,
         key: &Key,
         operation: Operation,
-    ) -> Result<Effect, UpdateError> {
-        Ok(self.group(at).apply(key.clone(), operation, None, default_deadline()).await?.unwrap())
+    ) -> Result<Applied, UpdateError> {
+        Ok(self
+            .key_value(at)
+            .apply(key, operation, None, Returning::Value, default_deadline().into())
+            .await?
+            .unwrap())
     }
 
     pub(crate) async fn increment(&self, at: usize, key: &Key) -> Result<i64, UpdateError> {
@@ -70,8 +75,13 @@ async fn of_concurrent_removes_one_counts_the_key() {
         cluster.network.delay_up_to(Message::KeyValue, 5);
         for key in keys(20) {
             assert!(cluster.put(0, &key, "value").await);
-            let remove =
-                async |at| cluster.group(at).remove_and_count(vec![key.clone()], default_deadline()).await;
+            let remove = async |at| {
+                cluster
+                    .group(at)
+                    .remove(vec![key.clone()], None, default_deadline())
+                    .await
+                    .map(|removed| removed.existed)
+            };
             assert_eq!(
                 join_all([0, 1, 2].map(remove)).await.into_iter().map(Result::unwrap).sum::<usize>(),
                 1
@@ -165,7 +175,7 @@ async fn concurrent_flushes_all_succeed() {
     let cluster = Cluster::key_value_cluster(3, owned(2)).await;
     cluster.network.delay_up_to(Message::KeyValue, 5);
     assert!(cluster.put(0, &key("k"), "value").await);
-    let flush = async |at: usize| cluster.group(at % 3).flush(default_deadline()).await;
+    let flush = async |at: usize| cluster.group(at % 3).flush(None, default_deadline()).await;
     assert_eq!(join_all((0..9).map(flush)).await, vec![Ok(()); 9]);
     assert_eq!(cluster.entries(), [0, 0, 0]);
 }

@@ -12,7 +12,7 @@ use crate::network::{Cluster, Message, WINDOW, advance_in_steps, key, settings};
 use crate::source::counter;
 
 /// The nodes that a failed Remove names, each with the reason.
-fn failed_nodes(result: Result<(), RemoveError>) -> Vec<(String, String)> {
+fn failed_nodes(result: Result<impl std::fmt::Debug, RemoveError>) -> Vec<(String, String)> {
     match result {
         Err(RemoveError::Partial(nodes)) => {
             nodes.into_iter().map(|failure| (failure.node, failure.reason)).collect()
@@ -58,12 +58,16 @@ async fn only_the_first_remove_waits_for_an_unresponsive_node() {
             assert!(started.elapsed() <= WINDOW / 8, "{:?}", started.elapsed());
         }
         let soon = Instant::now() + Duration::from_millis(40);
-        assert_eq!(cluster.group(0).remove(vec![key.clone()], None, soon).await, Ok(()), "a short deadline");
+        assert_eq!(
+            cluster.group(0).remove(vec![key.clone()], None, soon).await.map(drop),
+            Ok(()),
+            "a short deadline"
+        );
         // Sets are still stored, except at the unresponsive node. It holds nothing that could be served.
         for owner in [1, 2] {
             let owned = cluster.key_owned_by(&[owner]);
             let value = Bytes::copy_from_slice(&7u64.to_le_bytes());
-            cluster.group(0).set(owned.clone(), value, None, None, long_deadline()).await.unwrap();
+            cluster.group(0).set(owned.clone(), value, long_deadline()).await.unwrap();
             let expected = if owner == 1 { 7 } else { 0 };
             assert_eq!(counter(&cluster.get(0, &owned).await.unwrap()), expected);
         }
@@ -156,7 +160,7 @@ async fn failed_writes_are_repeated_as_removes() {
     cluster.network.isolate("n2");
     cluster.remove(0, &keys[0]).await.unwrap_err();
     let value = Bytes::copy_from_slice(&7u64.to_le_bytes());
-    cluster.group(0).set(keys[1].clone(), value, None, None, long_deadline()).await.unwrap_err();
+    cluster.group(0).set(keys[1].clone(), value, long_deadline()).await.unwrap_err();
     tokio::time::sleep(DEFAULT_BOUND * 12).await;
     cluster.network.rejoin("n1");
     cluster.network.rejoin("n2");

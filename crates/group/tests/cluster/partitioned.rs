@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_cluster::new_value::NewValue;
 use groupcache_group::explanation::NotCached;
 use groupcache_group::group::{Expiry, Origin, Settings, Source, Update};
 use groupcache_group::leases::DEFAULT_BOUND;
@@ -102,7 +103,7 @@ async fn each_entry_is_at_as_many_nodes_as_the_group_has_copies() {
         cluster.assert_values(&[0, 1, 2], &keys, Some("one")).await;
         cluster.remove(1, &keys[0]).await.unwrap();
         cluster.assert_values(&[0, 1, 2], &keys[..1], None).await;
-        cluster.group(2).flush(default_deadline()).await.unwrap();
+        cluster.group(2).flush(None, default_deadline()).await.unwrap();
         cluster.assert_values(&[0, 1, 2], &keys, None).await;
         assert_eq!(cluster.entries(), [0, 0, 0]);
     }
@@ -170,10 +171,10 @@ async fn keys_are_counted_by_the_deadline_without_gets_also_if_an_owner_is_unres
     let cluster = Cluster::key_value_cluster(3, owned(1)).await;
     let keys = [0, 1, 2].map(|owner| cluster.keys_owned_by(&[owner], 100)).concat();
     cluster.put_all(&keys[1..], "one").await;
-    assert_eq!(cluster.group(0).count_present(keys.clone(), default_deadline()).await, Some(299));
+    assert_eq!(cluster.key_value(0).count_present(&keys, default_deadline()).await, 299);
     cluster.network.hold(Message::KeyValue, "n2");
     let deadline = Instant::now() + Duration::from_millis(500);
-    assert_eq!(cluster.group(0).count_present(keys, deadline).await, Some(199));
+    assert_eq!(cluster.key_value(0).count_present(&keys, deadline).await, 199);
     assert_eq!((Instant::now(), cluster.group(0).stats().gets), (deadline, 0));
 }
 
@@ -295,10 +296,13 @@ async fn an_update_keeps_the_expiry_time() {
     let cluster = Cluster::key_value_cluster(3, owned(1)).await;
     let key = cluster.key_owned_by(&[2]);
     let group = cluster.group(0);
-    group.set(key.clone(), "0".into(), Some(WINDOW * 10), None, default_deadline()).await.unwrap();
+    group
+        .set(key.clone(), NewValue { ttl: Some(WINDOW * 10), ..Bytes::from("0").into() }, default_deadline())
+        .await
+        .unwrap();
     sleep(WINDOW * 6).await;
     let keep = |_: Option<&Entry>| (Update::Store("1".into(), Expiry::Keep), ());
-    group.update(key.clone(), keep, default_deadline()).await.unwrap();
+    group.key_value().unwrap().update(&key, None, keep, default_deadline()).await.unwrap();
     assert_eq!(cluster.value(1, &key).await, Some("1".into()));
     sleep(WINDOW * 5).await;
     cluster.assert_values(&[0, 1, 2], &[key], None).await;
@@ -312,7 +316,13 @@ async fn one_caller_in_the_cluster_fills_a_missing_key() {
             sleep(WINDOW).await;
             Ok(Loaded::value(format!("from {at}")))
         };
-        cluster.group(at % 3).get_or_fill(key("k"), load, default_deadline()).await.unwrap().entry.outcome
+        cluster
+            .key_value(at % 3)
+            .get_or_fill(&key("k"), load, default_deadline())
+            .await
+            .unwrap()
+            .entry
+            .outcome
     };
     let mut values = futures::future::join_all((0..30).map(fill)).await;
     values.push(
@@ -331,7 +341,7 @@ async fn a_list_has_each_key_of_the_cluster_once_at_whichever_node_it_continues(
     let mut from = 0;
     for at in (0..3).cycle() {
         let is_wanted = |key: &[u8]| !key.ends_with(b"7");
-        let page = cluster.group(at).keys(from, 1100, vec!["key-".into()], is_wanted).await.unwrap();
+        let page = cluster.key_value(at).keys(from, 1100, vec!["key-".into()], is_wanted).await.unwrap();
         from = page.last().map_or(0, |(hash, _)| hash + 1);
         listed.extend(page.iter().map(|(_, key)| key.clone()));
         if page.len() < 1100 {
@@ -339,6 +349,6 @@ async fn a_list_has_each_key_of_the_cluster_once_at_whichever_node_it_continues(
         }
     }
     assert_eq!((listed.len(), listed.iter().collect::<BTreeSet<_>>().len()), (2250, 2250));
-    let few = cluster.group(0).keys(0, 100, vec!["key-249".into()], |_| true).await.unwrap();
+    let few = cluster.key_value(0).keys(0, 100, vec!["key-249".into()], |_| true).await.unwrap();
     assert_eq!(few.len(), 11);
 }

@@ -207,8 +207,7 @@ async fn a_node_without_a_lease_answers_no_peek() {
     cluster.adopt(2, four_active_members()[..2].to_vec());
     assert_eq!(cluster.group(0).sizes().main_entries, 1);
     assert!(cluster.group(0).held(key.as_bytes()).is_none());
-    assert!(cluster.group(0).held_of(&[key]).is_none());
-    assert!(cluster.group(0).keys_owned_by("n1", 10).await.is_none());
+    assert!(cluster.read_through(0).handoff_source().held_items(&[key]).is_none());
 }
 
 /// Other Gets may join a load of a node without a lease until it calls the loader. They must not get an entry from

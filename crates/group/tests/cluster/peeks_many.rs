@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_cluster::loading::Loading;
 use groupcache_group::clock::Clock;
 use groupcache_group::group::{Origin, Source};
 use groupcache_group::groups::Groups;
@@ -104,7 +105,7 @@ fn grant_lease(groups: &Groups) {
 async fn a_peek_at_many_keys_waits_briefly_for_the_lease_under_a_new_view() {
     let groups = Groups::new(Arc::new(NoPeers), Leases::new(Clock::runtime()));
     let loader = FnLoader::new("source", |_| async { Ok(Loaded::value("v")) });
-    groups.configure(vec![(settings(), Arc::new(loader))]);
+    groups.configure(vec![(settings(), Loading::ByLoader(Arc::new(loader)))]);
     adopt(&groups, 1, &["a"]);
     grant_lease(&groups);
     let group = groups.get(GROUP).unwrap();

@@ -4,10 +4,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_group::group::{Eviction, Group, Origin, Policies, Settings};
+use groupcache_cluster::loading::Loading;
+use groupcache_group::group::{Eviction, Group, Origin, Settings};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::Leases;
-use groupcache_group::loader::{FnLoader, Loaded, Loader, NoLoader};
+use groupcache_group::loader::{FnLoader, Loaded, Loader};
 use groupcache_group::peer::NoPeers;
 use groupcache_group::pool::PoolSettings;
 use groupcache_group::view::View;
@@ -43,7 +44,7 @@ impl Node {
         let with_loader = |(name, budget): &(&str, Option<u64>)| {
             let settings =
                 Settings { max_value_bytes: VALUE_BYTES, ..Settings::new(name, budget.unwrap_or(1)) };
-            (settings, loader.clone())
+            (settings, Loading::ByLoader(loader.clone()))
         };
         self.0.configure(groups.iter().map(with_loader).collect());
     }
@@ -159,20 +160,21 @@ async fn pooled_groups_make_room_for_a_group_that_may_not_evict_its_excess() {
     let node = Node::start(&[("pooled", None)]);
     let source = Arc::new(FnLoader::new("empty", |_| async { Ok(Loaded::not_found()) }));
     let pooled = Settings::clone(&node.group("pooled").settings());
-    node.0.set_policies([("locks", Policies::default().with_eviction(Eviction::Forbidden))]);
-    node.0.configure(vec![(pooled, source), (Settings::new("locks", MEMORY / 8), Arc::new(NoLoader))]);
+    let forbidding =
+        |max_bytes| Settings { eviction: Eviction::Forbidden, ..Settings::new("locks", max_bytes) };
+    node.0.configure(vec![(pooled, Loading::ByLoader(source)), (forbidding(MEMORY / 8), Loading::None)]);
     // As in a migration, the group grows beyond the budget that the pool knows.
     let locks = node.group("locks");
-    locks.configure(Settings::new("locks", MEMORY), Arc::new(NoLoader));
+    locks.configure(forbidding(MEMORY), &Loading::None);
     for number in 0..200 {
-        let value = vec![0; VALUE_BYTES].into();
-        locks.set(key(&number.to_string()), value, None, None, default_deadline()).await.unwrap();
+        let value = bytes::Bytes::from(vec![0; VALUE_BYTES]);
+        locks.set(key(&number.to_string()), value, default_deadline()).await.unwrap();
     }
-    locks.configure(Settings::new("locks", MEMORY / 8), Arc::new(NoLoader));
+    locks.configure(forbidding(MEMORY / 8), &Loading::None);
     sleep(Duration::from_secs(2)).await;
     assert_eq!(node.limit("pooled"), MEMORY - locks.sizes().bytes());
 
-    locks.flush(default_deadline()).await.unwrap();
+    locks.flush(None, default_deadline()).await.unwrap();
     sleep(Duration::from_secs(3)).await;
     assert_eq!(node.limit("pooled"), MEMORY - MEMORY / 8);
 }

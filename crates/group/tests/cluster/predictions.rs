@@ -57,7 +57,7 @@ async fn invalidate(group: &Arc<Group>, invalidation: Invalidation, second: u32,
             let selector = Selector::new(Vec::new(), vec![format!("{}/", second % 16).into()]).unwrap();
             group.remove_matching(selector, deadline()).await.unwrap();
         }
-        Invalidation::Flushes if second.is_multiple_of(16) => group.flush(deadline()).await.unwrap(),
+        Invalidation::Flushes if second.is_multiple_of(16) => group.flush(None, deadline()).await.unwrap(),
         Invalidation::Flushes | Invalidation::Expiry | Invalidation::None => {}
     }
 }
@@ -80,9 +80,9 @@ async fn predictions_are_within_three_points_however_entries_are_invalidated() {
                 invalidate(group, invalidation, second, KEYS).await;
             }
             sleep(Duration::from_secs(1)).await;
-            groups[CURRENT].prediction().unwrap();
+            let _ = groups[CURRENT].read_through().unwrap().prediction();
         }
-        let predicted = groups[CURRENT].prediction().unwrap().total.hit_ratios().unwrap();
+        let predicted = groups[CURRENT].read_through().unwrap().prediction().total.hit_ratios().unwrap();
         let real = groups.map(|group| group.stats().main_hits as f64 / f64::from(GETS));
         println!("{invalidation:?}: predicted {predicted:.3?}, real {real:.3?}");
         if predicted.iter().zip(real).any(|(predicted, real)| (predicted - real).abs() > 0.03) {
@@ -103,10 +103,10 @@ async fn a_busy_group_that_always_hits_predicts_the_misses_at_half_its_size() {
             group.get(&keys[random.random_range(0..keys.len())], Origin::Client, deadline()).await.unwrap();
         }
         advance(Duration::from_secs(1)).await;
-        group.prediction().unwrap();
+        let _ = group.read_through().unwrap().prediction();
     }
     let fitting = MEMORY / 2.0 / group.sizes().bytes() as f64;
-    let [half, current, ..] = group.prediction().unwrap().recent.hit_ratios().unwrap();
+    let [half, current, ..] = group.read_through().unwrap().prediction().recent.hit_ratios().unwrap();
     println!("predicted {half:.3} where {fitting:.3} of the entries fit");
     assert!(current > 0.98 && (half - fitting).abs() < 0.05);
 }
@@ -118,6 +118,6 @@ async fn expired_entries_are_not_counted_as_evicted_and_a_flush_keeps_the_count(
         group.get(&key(number), Origin::Client, deadline()).await.unwrap();
     }
     sleep(Duration::from_secs(10)).await;
-    group.flush(deadline()).await.unwrap();
+    group.flush(None, deadline()).await.unwrap();
     assert_eq!((group.stats().expirations, group.stats().evictions), (10, 0));
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use groupcache_group::explanation::NotCached;
-use groupcache_group::group::{Answer, GetError, Policies, Settings};
+use groupcache_group::group::{Answer, GetError, Settings};
 use groupcache_group::value::Key;
 use tokio::time::{Instant, sleep};
 
@@ -121,7 +121,7 @@ async fn a_refresh_or_an_audit_keeps_no_private_answer_and_drops_the_old_value()
     let audited = Settings { ttl: Some(MINUTE), ..settings() };
     for (settings, audit_percent) in [(stale(MINUTE, MINUTE), 0), (audited, 100)] {
         let cluster = Cluster::with_settings(1, settings).await;
-        cluster.group(0).set_policies(Policies::default().with_audit_percent(audit_percent));
+        cluster.change_settings(0, |settings| settings.audit_percent = audit_percent);
         let key = cluster.key_owned_by(&[0]);
         cluster.get(0, &key).await.unwrap();
         hand_out_tokens(&cluster, true);

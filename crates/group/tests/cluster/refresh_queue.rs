@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use groupcache_group::group::{Policies, Settings};
+use groupcache_group::group::Settings;
 use groupcache_group::value::Key;
 use tokio::time::sleep;
 
@@ -83,7 +83,7 @@ async fn a_waiting_refresh_is_sent_once_and_not_for_a_key_that_was_removed() {
 #[tokio::test(start_paused = true)]
 async fn the_audit_compares_every_key_of_a_batch() {
     let cluster = Cluster::with_settings(1, Settings { ttl: Some(10 * MINUTE), ..settings() }).await;
-    cluster.group(0).set_policies(Policies::default().with_audit_percent(100));
+    cluster.change_settings(0, |settings| settings.audit_percent = 100);
     sleep(2 * SECOND).await;
     let keys = numbered(1_000);
     cluster.get_many(0, &keys).await;
@@ -123,7 +123,7 @@ async fn refreshes_take_one_call_while_single_loads_fill_a_source_with_batches()
 #[tokio::test(start_paused = true)]
 async fn audits_that_wait_for_a_failing_source_do_not_keep_a_deleted_group() {
     let cluster = Cluster::with_settings(1, Settings { ttl: Some(10 * MINUTE), ..settings() }).await;
-    cluster.group(0).set_policies(Policies::default().with_audit_percent(100));
+    cluster.change_settings(0, |settings| settings.audit_percent = 100);
     sleep(2 * SECOND).await;
     let keys = numbered(10);
     cluster.get_many(0, &keys).await;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use groupcache_group::group::{Origin, ServeError, Settings, Source};
+use groupcache_group::group::{GetFailure, Origin, Settings, Source};
 use groupcache_group::value::Key;
 
 use crate::metadata::serve;
@@ -72,10 +72,9 @@ async fn it_applies_to_one_key_of_a_batch_and_to_a_node_that_loads_in_place_of_t
     cluster.source.respond_with(Response::Failure);
     cluster.source.key_responses.lock().insert(keys[0].clone(), Response::Moved);
     for at in [2, 0] {
-        let results =
-            cluster.group(at).serve_many(&keys, Origin::Client, default_deadline(), usize::MAX).await;
+        let results = cluster.group(at).get_many(&keys, Origin::Client, default_deadline(), usize::MAX).await;
         let sources: Vec<_> = results.into_iter().map(|result| result.map(|served| served.source)).collect();
-        assert_eq!(sources, [Err(ServeError::from(moved())), Ok(Source::Stale)], "at node {at}");
+        assert_eq!(sources, [Err(GetFailure::from(moved())), Ok(Source::Stale)], "at node {at}");
         cluster.network.make_unreachable("n1");
     }
 }

@@ -15,7 +15,7 @@ use crate::source::{Response, counter};
 fn spawn_remove(cluster: &Cluster, at: usize, key: &Key) -> JoinHandle<Result<(), RemoveError>> {
     let group = cluster.group(at);
     let key = key.clone();
-    tokio::spawn(async move { group.remove(vec![key], None, default_deadline()).await })
+    tokio::spawn(async move { group.remove(vec![key], None, default_deadline()).await.map(drop) })
 }
 
 async fn counter_at(cluster: &Cluster, at: usize, key: &Key) -> u64 {

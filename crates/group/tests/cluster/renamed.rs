@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_group::group::{Group, Origin, RemoveError, Settings, Source};
-use groupcache_group::loader::Loader;
 use groupcache_group::value::Key;
 use tokio::time::Instant;
 
@@ -18,7 +17,7 @@ fn configure(cluster: &Cluster, at: usize, names: Names) {
     let group = |(name, aliases): &(&str, &[&str])| {
         let aliases = aliases.iter().map(ToString::to_string).collect();
         let settings = Settings { name: (*name).into(), aliases, hot_percent: 50, ..settings() };
-        (settings, cluster.source.clone() as Arc<dyn Loader>)
+        (settings, cluster.loading())
     };
     cluster.nodes[at].configure(names.iter().map(group).collect());
 }
@@ -56,7 +55,7 @@ async fn remove_during_change(
     cluster.source.bump(&key);
     let result =
         group_by_name(&cluster, remover, name).remove(vec![key.clone()], None, default_deadline()).await;
-    (cluster, key, result)
+    (cluster, key, result.map(drop))
 }
 
 /// The group gets another name, and keeps the previous one as an alias.

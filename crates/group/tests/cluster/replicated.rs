@@ -1,11 +1,10 @@
 //! Replicated key-value groups: every node holds all entries, and all agree on the result of each write.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_cluster::loading::Loading;
 use groupcache_group::group::{GetError, Mode, Settings, Source};
-use groupcache_group::loader::NoLoader;
 use groupcache_group::value::{Key, Outcome};
 use tokio::time::{Instant, sleep};
 
@@ -31,7 +30,7 @@ pub(crate) async fn replicated_cluster(count: usize) -> Cluster {
 /// Waits until the node has all entries of the group.
 pub(crate) async fn wait_until_in_sync(cluster: &Cluster, at: usize) {
     let until = Instant::now() + LONG;
-    while let Some(waits_for) = cluster.group(at).waiting_for() {
+    while let Some(waits_for) = cluster.key_value(at).waiting_for() {
         assert!(Instant::now() < until, "n{at} waits for {waits_for}");
         sleep(Duration::from_millis(50)).await;
     }
@@ -41,7 +40,7 @@ impl Cluster {
     /// Sets a key; false if that failed.
     pub(crate) async fn put(&self, at: usize, key: &Key, value: &'static str) -> bool {
         let value = Bytes::from_static(value.as_bytes());
-        self.group(at).set(key.clone(), value, None, None, default_deadline()).await.is_ok()
+        self.group(at).set(key.clone(), value, default_deadline()).await.is_ok()
     }
 
     /// The value of a key at each node, which must answer from its own entries; `None` for a missing key.
@@ -74,7 +73,7 @@ async fn sets_removes_and_flushes_at_any_node_reach_every_node() {
     cluster.remove(2, &a).await.unwrap();
     cluster.assert_value_everywhere(&a, None).await;
     cluster.assert_value_everywhere(&b, Some("two")).await;
-    cluster.group(0).flush(default_deadline()).await.unwrap();
+    cluster.group(0).flush(None, default_deadline()).await.unwrap();
     cluster.assert_value_everywhere(&b, None).await;
     assert!(cluster.put(1, &b, "three").await);
     cluster.assert_value_everywhere(&b, Some("three")).await;
@@ -170,7 +169,7 @@ async fn new_limits_for_bytes_and_keys_apply_and_keep_the_entries_that_fit() {
             tokio::task::yield_now().await;
         }
     };
-    let configure = |settings: Settings| cluster.nodes[0].configure(vec![(settings, Arc::new(NoLoader))]);
+    let configure = |settings: Settings| cluster.nodes[0].configure(vec![(settings, Loading::None)]);
     configure(Settings { max_bytes: 16 << 20, ..replicated() });
     wait_for_entries(100).await;
     configure(Settings { max_keys: Some(40), ..replicated() });
@@ -184,7 +183,7 @@ async fn new_limits_for_bytes_and_keys_apply_and_keep_the_entries_that_fit() {
 async fn in_a_read_through_group_each_node_keeps_the_keys_that_it_was_asked_for() {
     let cluster = Cluster::start(3).await;
     for node in &cluster.nodes {
-        node.configure(vec![(replicated(), cluster.source.clone())]);
+        node.configure(vec![(replicated(), cluster.loading())]);
     }
     sleep(WINDOW * 2).await;
     let key = cluster.key_owned_by(&[1]);

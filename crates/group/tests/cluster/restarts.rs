@@ -57,7 +57,7 @@ async fn assert_writes_are_quick(cluster: &Cluster) {
         for at in [3, 0] {
             let remove = timed_remove(cluster, at).await.unwrap();
             let started = Instant::now();
-            cluster.group(at).set(key("k"), Bytes::new(), None, None, long_deadline()).await.unwrap();
+            cluster.group(at).set(key("k"), Bytes::new(), long_deadline()).await.unwrap();
             let set = started.elapsed();
             assert!(remove.max(set) <= BRIEF, "at n{at}: {remove:?} and {set:?}");
         }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_group::group::{Group, Origin, Settings};
-use groupcache_group::loader::Loader;
 
 use crate::network::{Cluster, Message, default_deadline, key, settings};
 use crate::source::Response;
@@ -33,7 +32,7 @@ async fn a_retired_groups_cache_is_freed_although_a_load_hangs() {
         let get =
             tokio::spawn(async move { group.get(key("cold"), Origin::Client, default_deadline()).await });
         cluster.source.wait_for_loads(loads + 1).await;
-        let with_loader = |settings| (settings, cluster.source.clone() as Arc<dyn Loader>);
+        let with_loader = |settings| (settings, cluster.loading());
         cluster.nodes[0].configure(after.into_iter().map(with_loader).collect());
         let retired = retired.upgrade().expect("the load still uses the group");
         assert_eq!(cached_bytes(&retired), 0);

@@ -1,5 +1,6 @@
 //! Callers that cancel and retry at another node: the cancelled call must not undo the retry.
 
+use bytes::Bytes;
 use groupcache_group::group::{Origin, Settings};
 use groupcache_group::value::Key;
 use tokio::time::sleep;
@@ -14,7 +15,7 @@ pub(crate) async fn set_and_cancel(cluster: &Cluster, key: &Key) {
     let group = cluster.group(0);
     let key = key.clone();
     let set = tokio::spawn(async move {
-        group.set(key, "of a cancelled caller".into(), None, None, default_deadline()).await
+        group.set(key, Bytes::from("of a cancelled caller"), default_deadline()).await
     });
     for (name, count) in counts {
         cluster.network.wait_for_messages(Message::Purge, name, count + 1).await;

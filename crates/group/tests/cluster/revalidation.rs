@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use groupcache_cluster::loading::Loading;
 use groupcache_group::group::{QuorumLoss, Settings, Source};
 use groupcache_group::leases::DEFAULT_BOUND;
 use groupcache_group::value::Key;
@@ -95,11 +96,11 @@ enum Write {
 impl Write {
     async fn apply(self, cluster: &Cluster, key: &Key) {
         let group = cluster.group(0);
-        let value = 1u64.to_le_bytes().to_vec().into();
+        let value = bytes::Bytes::from(1u64.to_le_bytes().to_vec());
         match self {
             Write::Remove => cluster.remove(0, key).await.unwrap(),
-            Write::Flush => group.flush(default_deadline()).await.unwrap(),
-            Write::Set => group.set(key.clone(), value, None, None, default_deadline()).await.unwrap(),
+            Write::Flush => group.flush(None, default_deadline()).await.unwrap(),
+            Write::Set => group.set(key.clone(), value, default_deadline()).await.unwrap(),
         }
     }
 }
@@ -170,7 +171,7 @@ async fn validators_are_not_sent_to_another_loader() {
     let other = Arc::new(source::Source::default());
     *other.metadata.lock() = cluster.source.metadata.lock().clone();
     other.bump(&key);
-    cluster.nodes[2].configure(vec![(expiring(), other.clone())]);
+    cluster.nodes[2].configure(vec![(expiring(), Loading::ByLoader(other.clone()))]);
     for conditional_loads in [0, 1] {
         advance_in_steps(MINUTE).await;
         assert_eq!(get(&cluster, 2, &key).await, (Source::Loader, 1));

@@ -47,7 +47,7 @@ async fn write(run: Rc<Run>) {
         let counter = run.cluster.borrow().source.bump(&run.keys[at]);
         let group = run.cluster.borrow().group(random_below(3) as usize);
         match group.remove(vec![run.keys[at].clone()], None, default_deadline()).await {
-            Ok(()) => {
+            Ok(_) => {
                 run.floors[at].set(run.floors[at].get().max(counter));
                 count(&run.removes);
             }

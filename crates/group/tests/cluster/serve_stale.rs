@@ -43,7 +43,7 @@ async fn clients_of_an_isolated_node_get_stale_copies_until_it_returns() {
 #[tokio::test(start_paused = true)]
 async fn a_node_that_returns_drops_stale_copies_even_if_the_setting_has_changed() {
     let (cluster, key) = with_missed_remove().await;
-    cluster.nodes[2].configure(vec![(settings(), cluster.source.clone())]);
+    cluster.nodes[2].configure(vec![(settings(), cluster.loading())]);
     cluster.network.rejoin("n2");
     cluster.wait_until_serving().await;
     assert_eq!(counter(&cluster.get(2, &key).await.unwrap()), 1);
@@ -61,8 +61,8 @@ async fn an_isolated_node_answers_peers_with_no_stale_copy() {
     let many = cluster.get_many(1, &[key.clone(), other]).await;
     assert_eq!(counter(many[0].as_ref().unwrap()), 1);
     let group = cluster.group(2);
-    assert!(group.held(key.as_bytes()).is_none() && group.held_of(&[key]).is_none());
-    assert!(group.keys_owned_by("n1", 10).await.is_none());
+    assert!(group.held(key.as_bytes()).is_none());
+    assert!(cluster.read_through(2).handoff_source().held_items(&[key]).is_none());
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,11 +7,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use futures::poll;
+use groupcache_cluster::loading::Loading;
+use groupcache_cluster::new_value::NewValue;
 use groupcache_group::clock::Clock;
 use groupcache_group::group::{Origin, SetError, Settings, Source as AnswerSource};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::{Leases, heartbeats};
 use groupcache_group::peer::NoPeers;
+use groupcache_group::peer::PurgeTarget;
 use groupcache_group::value::Key;
 use groupcache_group::view::View;
 use tokio::time::{Instant, advance, sleep};
@@ -33,7 +36,7 @@ async fn let_other_tasks_run() {
 async fn every_node_answers_a_set_value_without_a_load() {
     let cluster = Cluster::start(3).await;
     let key = cluster.key_owned_by(&[1]);
-    cluster.group(2).set(key.clone(), value(7), None, None, default_deadline()).await.unwrap();
+    cluster.group(2).set(key.clone(), value(7), default_deadline()).await.unwrap();
     for at in 0..3 {
         assert_eq!(counter(&cluster.get(at, &key).await.unwrap()), 7);
     }
@@ -52,7 +55,7 @@ async fn a_load_that_was_queued_before_a_set_leaves_its_value() {
         cluster.source.hold_admission(true);
         let set = async {
             let_other_tasks_run().await;
-            cluster.group(2).set(key.clone(), value(7), None, None, default_deadline()).await.unwrap();
+            cluster.group(2).set(key.clone(), value(7), default_deadline()).await.unwrap();
             let_other_tasks_run().await;
             cluster.source.hold_admission(false);
         };
@@ -86,7 +89,7 @@ async fn a_set_that_needs_a_second_round_only_purges() {
     let cluster = Cluster::start(3).await;
     let key = cluster.key_owned_by(&[1]);
     cluster.network.make_unreachable("n2");
-    cluster.group(0).set(key.clone(), value(7), None, None, default_deadline()).await.unwrap();
+    cluster.group(0).set(key.clone(), value(7), default_deadline()).await.unwrap();
     assert_eq!(cluster.group(0).stats().removes_barred, 1);
     assert_eq!(counter(&cluster.get(0, &key).await.unwrap()), 0, "the value is loaded from the source");
     assert_eq!(cluster.source.loads(), 1);
@@ -100,7 +103,7 @@ async fn after_a_host_suspend_entries_still_live_for_their_ttl() {
     tokio::spawn(heartbeats::renew_forever(groups.clone()));
     let mut settings = settings();
     settings.ttl = Some(Duration::from_secs(60));
-    groups.configure(vec![(settings, Arc::new(Source::default()))]);
+    groups.configure(vec![(settings, Loading::ByLoader(Arc::new(Source::default())))]);
     groups.adopt(Arc::new(View::alone("alone").unwrap()));
     while !groups.leases().serves(clock.now()) {
         sleep(Duration::from_millis(10)).await;
@@ -121,13 +124,19 @@ async fn a_set_with_an_older_version_than_the_last_remove_fails() {
             let cluster = Cluster::start(3).await;
             let key = cluster.key_owned_by(&[1]);
             let group = cluster.group(setter);
-            let set = |version| group.set(key.clone(), value(9), None, Some(version), default_deadline());
+            let set = |version| {
+                group.set(
+                    key.clone(),
+                    NewValue { source_version: Some(version), ..value(9).into() },
+                    default_deadline(),
+                )
+            };
             cluster.group(2).remove(vec![key.clone()], Some(7), default_deadline()).await.unwrap();
             assert_eq!(set(1).await, Err(SetError::Outdated { version: 1 }));
             set(7).await.unwrap();
             // The row is deleted and created again, so its versions start at 1.
             if flush {
-                cluster.group(2).flush(default_deadline()).await.unwrap();
+                cluster.group(2).flush(None, default_deadline()).await.unwrap();
             } else {
                 cluster.remove(2, &key).await.unwrap();
             }
@@ -145,19 +154,15 @@ async fn a_small_cache_keeps_values_up_to_the_limit_and_rejects_larger_ones() {
     let cluster = Cluster::with_settings(2, small.clone()).await;
     let key = cluster.key_owned_by(&[1]);
     for bytes in [1, 600_000, small.max_value_bytes] {
-        cluster
-            .group(0)
-            .set(key.clone(), vec![7; bytes].into(), None, None, default_deadline())
-            .await
-            .unwrap();
+        cluster.group(0).set(key.clone(), Bytes::from(vec![7; bytes]), default_deadline()).await.unwrap();
         for at in [0, 1] {
             assert_eq!(cluster.get(at, &key).await.unwrap().entry.value_bytes(), bytes);
         }
     }
     assert_eq!(cluster.source.loads(), 0);
     let smaller = Settings { max_bytes: 1 << 20, ..small };
-    cluster.nodes[0].configure(vec![(smaller, cluster.source.clone())]);
-    let refused = cluster.group(0).set(key, vec![7; 900_000].into(), None, None, default_deadline()).await;
+    cluster.nodes[0].configure(vec![(smaller, cluster.loading())]);
+    let refused = cluster.group(0).set(key, Bytes::from(vec![7; 900_000]), default_deadline()).await;
     assert!(matches!(refused, Err(SetError::TooLarge { limit: 400_000..600_000, .. })), "{refused:?}");
 }
 
@@ -167,9 +172,9 @@ async fn a_raised_value_limit_applies_to_the_existing_cache() {
     let low = Settings { max_bytes: 4 << 20, max_value_bytes: 1 << 10, ..settings() };
     let cluster = Cluster::with_settings(1, low.clone()).await;
     let raised = Settings { max_value_bytes: 1 << 20, ..low };
-    cluster.nodes[0].configure(vec![(raised, cluster.source.clone())]);
+    cluster.nodes[0].configure(vec![(raised, cluster.loading())]);
     let key = key("k");
-    cluster.group(0).set(key.clone(), vec![7; 1 << 20].into(), None, None, default_deadline()).await.unwrap();
+    cluster.group(0).set(key.clone(), Bytes::from(vec![7; 1 << 20]), default_deadline()).await.unwrap();
     assert_eq!(cluster.get(0, &key).await.unwrap().source, AnswerSource::Main);
 }
 
@@ -179,10 +184,10 @@ async fn a_delayed_set_on_a_single_node_is_stored_unless_another_write_came_firs
     let cluster = Cluster::start(1).await;
     let group = cluster.group(0);
     let keys = [key("kept"), key("removed")];
-    let set = |key: &Key| Box::pin(group.set(key.clone(), value(7), None, None, long_deadline()));
+    let set = |key: &Key| Box::pin(group.set(key.clone(), value(7), long_deadline()));
     let mut sets = pin!(join_all(keys.iter().map(set)));
     assert!(poll!(&mut sets).is_pending());
-    group.remove_here(vec![keys[1].clone()]);
+    group.read_through().unwrap().remove_here(&PurgeTarget::Keys([keys[1].clone()].into()));
     advance(settings().purge_timeout * 2).await;
     assert_eq!(sets.await, [Ok(()), Ok(())]);
     assert_eq!(counter(&cluster.get(0, &keys[0]).await.unwrap()), 7);
@@ -197,7 +202,7 @@ async fn sets_that_wait_behind_others_for_longer_than_a_window_succeed_but_only_
     let group = cluster.group(0);
     let started = Instant::now();
     let keys = cluster.keys_owned_by(&[1], 6_400);
-    let sets = keys.iter().map(|key| group.set(key.clone(), value(7), None, None, long_deadline()));
+    let sets = keys.iter().map(|key| group.set(key.clone(), value(7), long_deadline()));
     assert_eq!(join_all(sets).await.into_iter().find(Result::is_err), None);
     assert!(started.elapsed() > settings().purge_timeout);
     assert_eq!(counter(&cluster.get(1, &keys[0]).await.unwrap()), 7);

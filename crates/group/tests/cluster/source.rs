@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use groupcache_group::group::Answer;
 use groupcache_group::loader::{
-    Admission, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer, SourceError,
-    SourceStatus,
+    Admission, KeyResults, LatestDeadline, LoadError, LoadManyRequest, LoadRequest, LoadResult, Loaded,
+    Loader, LoaderStatus, SourceAnswer, SourceError, SourceStatus, WaiterCount, all_at_once,
 };
 use groupcache_group::metadata::Metadata;
 use groupcache_group::value::{Key, Outcome};
@@ -235,39 +235,33 @@ impl Loader for Source {
         "source"
     }
 
-    fn capacity(&self) -> usize {
-        self.capacity.load(Ordering::Relaxed)
+    fn status(&self) -> LoaderStatus {
+        LoaderStatus {
+            max_keys: self.max_keys.load(Ordering::SeqCst),
+            capacity: self.capacity.load(Ordering::Relaxed),
+            has_late_feed: self.has_late_feed.load(Ordering::Relaxed),
+        }
     }
 
-    fn has_late_feed(&self) -> bool {
-        self.has_late_feed.load(Ordering::Relaxed)
-    }
-
-    fn admit<'a>(&'a self, _: &'a LoadRequest) -> BoxFuture<'a, Result<Admission, LoadError>> {
+    fn admit<'a>(
+        &'a self,
+        _: &'a Key,
+        _: LatestDeadline<'a>,
+        _: WaiterCount<'a>,
+    ) -> BoxFuture<'a, Result<Admission, LoadError>> {
         Box::pin(async {
             self.hold_admission.subscribe().wait_for(|hold| !hold).await.unwrap();
             Ok(Admission::free().with_extra_time(*self.extra_time.lock()))
         })
     }
 
-    fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, LoadError>> {
-        Box::pin(async move {
-            let counter = self.start_load(&request.key);
-            self.started.send_modify(|started| *started += 1);
-            self.wait_before_answer().await;
-            self.finish_load(&request.key, counter)
-        })
-    }
-
-    fn load_with_metadata(
-        &self,
-        request: LoadRequest,
-        cached: Metadata,
-    ) -> BoxFuture<'_, Result<SourceAnswer, SourceError>> {
+    fn load(&self, LoadRequest { key, .. }: LoadRequest, cached: Metadata) -> BoxFuture<'_, LoadResult> {
         Box::pin(async move {
             self.conditional_loads.fetch_add(cached.has_validators().into(), Ordering::SeqCst);
-            let key = request.key.clone();
-            let mut answer = self.describe(self.load(request).await)?;
+            let counter = self.start_load(&key);
+            self.started.send_modify(|started| *started += 1);
+            self.wait_before_answer().await;
+            let mut answer = self.describe(self.finish_load(&key, counter))?;
             if self.tags_with_key.load(Ordering::Relaxed) {
                 answer.metadata.set_source_tags([key.as_bytes()]);
             }
@@ -276,43 +270,23 @@ impl Loader for Source {
         })
     }
 
-    fn load_many_with_metadata(
-        &self,
-        request: LoadManyRequest,
-    ) -> BoxFuture<'_, Result<Vec<Result<SourceAnswer, SourceError>>, SourceError>> {
-        Box::pin(async move {
-            Ok(self.load_many(request).await?.into_iter().map(|result| self.describe(result)).collect())
-        })
-    }
-
-    fn max_keys(&self) -> usize {
-        self.max_keys.load(Ordering::SeqCst)
-    }
-
-    fn load_many(
-        &self,
-        request: LoadManyRequest,
-    ) -> BoxFuture<'_, Result<Vec<Result<Loaded, LoadError>>, LoadError>> {
-        Box::pin(async move {
-            assert!((2..=self.max_keys()).contains(&request.keys.len()));
-            let counters: Vec<_> = request.keys.iter().map(|key| self.start_load(key)).collect();
+    fn load_many(&self, LoadManyRequest { keys, .. }: LoadManyRequest) -> KeyResults<'_> {
+        all_at_once(self.name(), keys.len(), async move {
+            assert!((2..=self.status().max_keys).contains(&keys.len()));
+            let counters: Vec<_> = keys.iter().map(|key| self.start_load(key)).collect();
             self.started.send_modify(|started| *started += counters.len());
             self.wait_before_answer().await;
-            let mut loaded: Vec<_> = request
-                .keys
-                .iter()
-                .zip(counters)
-                .map(|(key, counter)| self.finish_load(key, counter))
-                .collect();
+            let mut loaded: Vec<_> =
+                keys.iter().zip(counters).map(|(key, counter)| self.finish_load(key, counter)).collect();
             let batch_response = *self.batch_response.lock();
             match batch_response {
                 BatchResponse::Complete => {}
-                BatchResponse::Failure => return Err(unavailable()),
+                BatchResponse::Failure => return Err(unavailable().into()),
                 BatchResponse::Panic => panic!("the loader panics on purpose"),
                 BatchResponse::OneTooFew => drop(loaded.pop()),
                 BatchResponse::OneTooMany => loaded.push(Ok(Loaded::not_found())),
             }
-            Ok(loaded)
+            Ok(loaded.into_iter().map(|result| self.describe(result)).collect())
         })
     }
 }

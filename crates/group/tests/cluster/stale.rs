@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use groupcache_cluster::loading::Loading;
 use groupcache_group::group::{Settings, Source};
 use groupcache_group::loader::FnLoader;
 use groupcache_group::value::{Key, Outcome};
@@ -235,7 +236,7 @@ async fn a_hot_copy_is_returned_if_the_owner_has_lost_the_value_and_cannot_load_
     let key = cluster.key_owned_by(&[1]);
     fill_all_nodes(&cluster, &key).await;
     let smaller = Settings { max_bytes: 1, ..stale(Duration::ZERO, MINUTE) };
-    cluster.nodes[1].configure(vec![(smaller, cluster.source.clone())]);
+    cluster.nodes[1].configure(vec![(smaller, cluster.loading())]);
     advance_in_steps(MINUTE).await;
     cluster.source.respond_with(Response::Failure);
     assert!(cluster.get(1, &key).await.is_err());
@@ -362,7 +363,7 @@ async fn new_limits_for_stale_values_apply_immediately() {
     let failing = Arc::new(FnLoader::new("down", |_| async {
         Err(groupcache_group::loader::LoadError::Failed { code: 14, message: "down".into() })
     }));
-    cluster.nodes[0].configure(vec![(stale(Duration::ZERO, Duration::ZERO), failing)]);
+    cluster.nodes[0].configure(vec![(stale(Duration::ZERO, Duration::ZERO), Loading::ByLoader(failing))]);
     assert!(cluster.get(0, &key("k")).await.is_err());
 }
 

@@ -125,7 +125,7 @@ async fn a_node_catches_up_with_removes_sets_and_prefixes() {
         update(&cluster, &keys[0]).await;
         cluster.source.bump(&keys[1]);
         let value = Bytes::copy_from_slice(&1u64.to_le_bytes());
-        cluster.group(1).set(keys[1].clone(), value, None, None, long_deadline()).await.unwrap();
+        cluster.group(1).set(keys[1].clone(), value, long_deadline()).await.unwrap();
         // The longest key is the prefix of no other.
         cluster.source.bump(&keys[KEYS - 1]);
         let selector = Selector::new(Vec::new(), vec![keys[KEYS - 1].to_bytes()]).unwrap();

@@ -48,7 +48,12 @@ fn purge_tags(group: &Arc<Group>, round: usize, count: usize) {
     let tags: Vec<String> = (0..count).map(|n| format!("{round}-{n}")).collect();
     for tags in tags.chunks(MAX_SELECTED) {
         let selector = Selector::new(tags.to_vec(), Vec::new()).unwrap();
-        group.purge(&groupcache_group::peer::PurgeTarget::Matching(selector), WINDOW, None, false);
+        group.read_through().unwrap().purge(
+            &groupcache_group::peer::PurgeTarget::Matching(selector),
+            WINDOW,
+            None,
+            false,
+        );
     }
 }
 
@@ -65,7 +70,7 @@ async fn t1_a_removal_reaches_main_entries_and_hot_copies_at_every_node() {
         cluster.remove_matching(2, selector).await;
         assert_eq!(cluster.group(1).explain(&key).not_cached, Some(NotCached::Removed));
         assert!(
-            cluster.group(2).serve_without_loading(key.clone(), default_deadline()).await.unwrap().is_none()
+            cluster.group(2).get_without_loading(key.clone(), default_deadline()).await.unwrap().is_none()
         );
         for at in 0..3 {
             assert_eq!(get(&cluster, at, &key).await.1, 1);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_cluster::new_value::NewValue;
 use groupcache_group::group::{Origin, SetError, Source};
 use groupcache_group::value::Key;
 use tokio::task::JoinHandle;
@@ -48,7 +49,7 @@ async fn t2_a_load_from_before_a_removal_is_answered_and_kept_only_if_it_does_no
         // The tombstone has to outlast the sweep, and the caches.
         sleep(Duration::from_millis(600)).await;
         let larger = groupcache_group::group::Settings { max_bytes: 9 << 20, ..settings() };
-        cluster.nodes[0].configure(vec![(larger, cluster.source.clone())]);
+        cluster.nodes[0].configure(vec![(larger, cluster.loading())]);
         cluster.source.hold_answers(false);
         let answer = before.await.unwrap().unwrap();
         assert_eq!((counter(&answer), answer.keep), (0, is_kept));
@@ -231,7 +232,7 @@ fn spawn_set(cluster: &Cluster, at: usize, key: &Key) -> JoinHandle<Result<(), S
     let key = key.clone();
     let value = Bytes::from(7u64.to_le_bytes().to_vec());
     tokio::spawn(async move {
-        group.set_with_metadata(key, value, tagged("a"), None, None, default_deadline()).await
+        group.set(key, NewValue { metadata: tagged("a"), ..value.into() }, default_deadline()).await
     })
 }
 

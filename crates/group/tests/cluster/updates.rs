@@ -8,6 +8,7 @@ use futures::future::join_all;
 use groupcache_group::group::{Expiry, Settings, Update, UpdateError};
 use groupcache_group::operation::{Action, Operation};
 use groupcache_group::value::{Entry, Key, Outcome};
+use groupcache_key_value::program::Decided;
 use tokio::time::{Instant, sleep};
 
 use crate::network::{Cluster, Message, WINDOW, default_deadline, key};
@@ -29,7 +30,20 @@ impl Cluster {
             let value = Bytes::from(text(present) + word + " ");
             (Update::Store(value, Expiry::After(None)), ())
         };
-        self.group(at).update(key.clone(), append, default_deadline()).await
+        self.update(at, key, append, default_deadline()).await
+    }
+
+    async fn update<T>(
+        &self,
+        at: usize,
+        key: &Key,
+        decide: impl FnMut(Option<&Entry>) -> (Update, T),
+        deadline: Instant,
+    ) -> Result<T, UpdateError> {
+        match self.key_value(at).update(key, None, decide, deadline).await? {
+            Decided::Here(result) => Ok(result),
+            Decided::AtPrimary(_) => unreachable!("there is no program"),
+        }
     }
 
     /// The words of a key, which must be the same at all nodes.
@@ -110,7 +124,7 @@ async fn the_value_of_a_set_is_taken_at_most_once() {
             for number in 0..300 {
                 let value = Bytes::from(format!("{at}-{number}"));
                 let began = Instant::now();
-                cluster.group(at).set(key.clone(), value, None, None, default_deadline()).await.unwrap();
+                cluster.group(at).set(key.clone(), value, default_deadline()).await.unwrap();
                 assert!(began.elapsed() < WINDOW, "a Set took {:?}", began.elapsed());
                 sleep(Duration::from_millis(random_below(150))).await;
             }
@@ -120,7 +134,7 @@ async fn the_value_of_a_set_is_taken_at_most_once() {
             for _ in 0..200 {
                 let take = |present: Option<&Entry>| (Update::Remove, text(present));
                 let began = Instant::now();
-                let value = cluster.group(at).update(key.clone(), take, default_deadline()).await;
+                let value = cluster.update(at, key, take, default_deadline()).await;
                 taken.push(
                     value.unwrap_or_else(|error| panic!("seed {seed}, after {:?}: {error}", began.elapsed())),
                 );
@@ -144,7 +158,7 @@ async fn a_key_that_is_taken_while_its_only_replica_is_away_stays_removed() {
     assert!(cluster.put(0, &key, "old").await);
     cluster.network.isolate("n2");
     let deadline = Instant::now() + WINDOW * 30;
-    let taken = cluster.group(0).update(key.clone(), |present| take.decide(present), deadline).await;
+    let taken = cluster.update(0, &key, |present| take.decide(present), deadline).await;
     assert_eq!(taken.unwrap().unwrap().former, None);
     cluster.network.rejoin("n2");
     cluster.wait_until_serving().await;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::join_all;
 use groupcache_group::group::{Origin, Settings};
 use groupcache_group::peer::PurgeTarget;
@@ -32,7 +33,7 @@ fn purge_others(cluster: &Cluster, at: usize) {
     let keys: Vec<Key> = (0..PURGES).map(|n| key(&format!("other-{n}"))).collect();
     for keys in keys.chunks(1_000) {
         let what = PurgeTarget::Keys(keys.into());
-        cluster.group(at).purge(&what, Duration::from_secs(60), None, false);
+        cluster.read_through(at).purge(&what, Duration::from_secs(60), None, false);
     }
 }
 
@@ -45,7 +46,7 @@ async fn purges_of_other_keys_do_not_affect_a_set() {
     let group = cluster.group(0);
     let set = key.clone();
     let value = 7u64.to_le_bytes().to_vec();
-    let set = tokio::spawn(async move { group.set(set, value.into(), None, None, long_deadline()).await });
+    let set = tokio::spawn(async move { group.set(set, Bytes::from(value), long_deadline()).await });
     cluster.network.wait_for_messages(Message::Store, "n1", 1).await;
     purge_others(&cluster, 1);
     cluster.network.release(Message::Store, "n1");
@@ -70,7 +71,7 @@ async fn every_set_is_stored() {
         for round in 0..sets.div_ceil(ROUND) {
             let in_round = ROUND.min(sets - round * ROUND);
             missing += set_and_count_missing(&cluster, round, in_round).await;
-            cluster.group(0).flush(long_deadline()).await.unwrap();
+            cluster.group(0).flush(None, long_deadline()).await.unwrap();
         }
         println!("{nodes} nodes: {sets} Sets, {missing} acknowledged values missing");
         assert_eq!(missing, 0);
@@ -85,7 +86,7 @@ async fn set_and_count_missing(cluster: &Cluster, round: usize, keys: usize) -> 
         let group = cluster.group(first % nodes);
         tokio::spawn(async move {
             for n in (first..keys).step_by(CONCURRENCY) {
-                group.set(name(n), "value".into(), None, None, long_deadline()).await.unwrap();
+                group.set(name(n), Bytes::from("value"), long_deadline()).await.unwrap();
             }
         })
     };

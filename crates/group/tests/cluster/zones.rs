@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use groupcache_cluster::loading::Loading;
 use groupcache_group::caller::{Attempts, CallerLoader, GetterCall};
-use groupcache_group::group::{Policies, Settings, Source};
+use groupcache_group::group::{Settings, Source};
 use groupcache_group::value::{Key, Outcome};
 use groupcache_ring::State;
 use groupcache_ring::zones::ZonedRing;
@@ -29,7 +30,7 @@ pub(crate) async fn assign_zones(cluster: &mut Cluster, zone_copies: bool) {
     let mut members = cluster.members.clone();
     for (at, member) in members.iter_mut().enumerate() {
         member.zone = format!("z{}", at % 3);
-        cluster.group(at).set_policies(Policies::default().with_zone_copies(zone_copies));
+        cluster.change_settings(at, |settings| settings.zone_copies = zone_copies);
     }
     cluster.adopt(2, members);
     cluster.wait_until_serving().await;
@@ -78,7 +79,7 @@ async fn a_zone_that_crashes_and_returns_causes_no_load() {
     read_all(&cluster, (0..NODES).filter(|at| at % 3 != 0), 0).await;
     for at in (0..NODES).step_by(3) {
         cluster.replace_process(at, 2, &settings());
-        cluster.group(at).set_policies(Policies::default().with_zone_copies(true));
+        cluster.change_settings(at, |settings| settings.zone_copies = true);
         cluster.network.rejoin(&format!("n{at}"));
     }
     // At once: the new processes have no lease yet.
@@ -94,7 +95,7 @@ async fn a_restarted_owner_finds_the_copy_at_a_slow_replica_behind_a_silent_one(
     let key = cluster.key_owned_by(&[3, 1, 2]);
     cluster.get(2, &key).await.unwrap();
     cluster.replace_process(3, 2, &settings());
-    cluster.group(3).set_policies(Policies::default().with_zone_copies(true));
+    cluster.change_settings(3, |settings| settings.zone_copies = true);
     cluster.network.hold(Message::Peek, "n1");
     cluster.network.hold(Message::Peek, "n2");
     let answer_late = async {
@@ -239,7 +240,8 @@ async fn a_get_with_a_getter_takes_it_to_the_owner_when_the_zone_copy_is_due() {
     let key = key_through_zone_replica(&cluster);
     cluster.get(1, &key).await.unwrap();
     let loader = CallerLoader::default();
-    cluster.group(1).configure(early_refresh(ttl, 50), Arc::new(loader.clone()));
+    let group = cluster.group(1);
+    group.configure(Settings::clone(&group.settings()), &Loading::by_callers(Arc::new(loader.clone())));
     let attempts = Attempts::default();
     let getter = attempts.getter(GetterCall::only(GROUP.into()));
     let relays = || cluster.network.count(Message::Relay, "n0");

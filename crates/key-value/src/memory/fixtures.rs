@@ -195,7 +195,10 @@ impl Cluster {
                 );
             }
             Step::ForbidEviction => {
-                self.nodes.iter().for_each(|node| node.table.set_eviction(Eviction::Forbidden));
+                for node in &self.nodes {
+                    let settings = Settings::clone(&node.table.contents().settings);
+                    node.table.configure(Settings { eviction: Eviction::Forbidden, ..settings });
+                }
             }
             Step::Prepare(node) => self.nodes[index(node)].may_write = false,
             Step::Pause(node) => self.paused = Some(index(node)),

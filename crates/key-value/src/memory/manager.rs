@@ -124,15 +124,6 @@ impl MemoryManager {
         self.reserve(context, &needs, arrival).map(|()| growth)
     }
 
-    /// Whether an entry may be written on this node only, outside the protocol. Such a write cannot wait for memory.
-    pub(crate) fn admits_local(&mut self, context: &mut Context<'_>, key: &Key, size: Size) -> bool {
-        if context.may_evict() {
-            return true;
-        }
-        let growth = size - context.stored_size(key).unwrap_or_default();
-        self.reserve(context, &[(self.me, growth)], self.requests()).is_ok()
-    }
-
     /// Reserves memory for the key's entry at the nodes that become its replicas, and sends it to them.
     pub(crate) fn transfer(
         &mut self,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use groupcache_cluster::answer::{Origin, Served, Source};
+use groupcache_cluster::answer::{Origin, Source};
 use groupcache_cluster::settings::QuorumLoss;
 use groupcache_cluster::simulation::{Rule, is_off};
 use groupcache_cluster::stats::Count;
@@ -76,9 +76,7 @@ impl ReplicaState {
     pub(super) fn read(&self, key: &Key, origin: Origin) -> Option<Found> {
         let contents = self.table.contents();
         let at = self.table.lookup_time(&contents, origin)?;
-        if let Some(((hit, metadata), source)) =
-            self.table.look_up::<Served>(&contents, key.as_bytes(), origin, at)
-        {
+        if let Some(((hit, metadata), source)) = self.table.look_up(&contents, key.as_bytes(), origin, at) {
             return Some(Found { item: Some(Item { entry: hit.entry(), metadata }), source });
         }
         let is_missing = contents.answers(key.as_bytes())

@@ -1,7 +1,9 @@
 //! Removes the keys of one call, each by a command of its own.
 
 use futures::{StreamExt, stream};
+use groupcache_cluster::explanation::FailedRemove;
 use groupcache_cluster::failure::RemoveError;
+use groupcache_cluster::stats::Count;
 use groupcache_cluster::write_deadlines::WriteDeadlines;
 use groupcache_store::value::Key;
 
@@ -53,4 +55,23 @@ pub(crate) async fn remove_many(
 /// 1 if the key had a value, otherwise 0.
 pub(crate) fn existed(reply: &Reply) -> usize {
     matches!(reply, Reply::Existed(true)).into()
+}
+
+/// Counts a Remove whose first key is `key`, or a Flush. An attempt that has only expired does not count.
+pub(crate) fn count<T>(
+    node: &Node,
+    key: Option<&Key>,
+    result: Result<T, RemoveError>,
+    deadlines: WriteDeadlines,
+) -> Result<T, RemoveError> {
+    match &result {
+        Ok(_) => node.table.counters.add(Count::Removes),
+        Err(error) if deadlines.is_expiry(error, node.now()) => {}
+        Err(error) => {
+            node.table.counters.add(Count::RemovesPartial);
+            let failed = FailedRemove::new(node.now(), key.map(Key::compact), error.to_string());
+            node.activity.with_notes(|notes| notes.failed_remove = Some(failed));
+        }
+    }
+    result
 }

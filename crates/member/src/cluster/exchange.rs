@@ -11,8 +11,9 @@ use std::task::{Context, Poll, ready};
 use futures::future::{AbortHandle, BoxFuture, abortable};
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt};
+use groupcache_cluster::answer;
 use groupcache_group::concurrent::Concurrent;
-use groupcache_group::group::{Origin, Served};
+use groupcache_group::group::Origin;
 use groupcache_group::named::GroupName;
 use groupcache_group::peer::{self, Answer, FetchOutcome, PeerError};
 use groupcache_proto::cluster::exchange_request::Call;
@@ -162,8 +163,8 @@ impl Exchange {
         let max_bytes = max_bytes.max(fetch.max_value_bytes as usize);
         let mut attempt = if fetch.on_large_stream { Attempt::Repeated } else { Attempt::First };
         let cached = match attempt {
-            Attempt::First => self.server.groups.serve_cached(group, &fetch.key, Origin::Peer),
-            Attempt::Repeated => self.server.groups.serve_again(group, &fetch.key, Origin::Peer),
+            Attempt::First => self.server.groups.cached(group, &fetch.key, Origin::Peer),
+            Attempt::Repeated => self.server.groups.cached_again(group, &fetch.key, Origin::Peer),
         };
         if let Some(answer) = cached {
             let bytes = answer.entry.value_bytes();
@@ -193,7 +194,7 @@ impl Exchange {
         let (head, request) = fetch.into_request(now)?;
         let group = GroupName::received(head.group, head.caller.unwrap_or_default().known_as);
         let mut hits = self.server.groups.answer_fetch_cached(&group, &request);
-        let bytes = hits.iter().flatten().map(Served::bytes).sum();
+        let bytes = hits.iter().flatten().map(answer::Answer::bytes).sum();
         match self.connection.unsent.try_reserve(&group, bytes) {
             Some(permit) => self.permits.add(permit),
             None => hits.clear(),

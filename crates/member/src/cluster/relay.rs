@@ -43,7 +43,8 @@ impl RelayService for ClusterServer {
         let timeout = Duration::from_millis(fetch.deadline_ms);
         let (caller, mut call) = self.receive(fetch)?;
         if let Some(group) = self.groups.get(&call.group) {
-            call.deadline = call.deadline.max(Instant::now() + timeout.min(caller::time_for_load(&group)));
+            call.deadline =
+                call.deadline.max(Instant::now() + timeout.min(caller::time_for_load(&group.settings())));
         }
         let attempts = Attempts::default();
         let offer = offer(self, &call, &attempts);
@@ -85,7 +86,7 @@ impl RelayService for ClusterServer {
 }
 
 async fn handle_token(server: &ClusterServer, group: &str, request: TokenRequest) -> Result<(), Status> {
-    let loader = server.groups.get(group).and_then(|group| caller::loader_of(&group));
+    let loader = server.groups.get(group).and_then(|group| group.caller_loader());
     let loader = loader.ok_or_else(|| token_error_to_wire(TokenError::Expired))?;
     loader.tokens().handle(request).await.map_err(token_error_to_wire)
 }
@@ -95,7 +96,7 @@ fn offer(server: &ClusterServer, call: &Call, attempts: &Attempts) -> Option<Off
     let peer::Request::FetchMany(request) = &call.request else { return None };
     let group = server.groups.get(&call.group)?;
     let getter = attempts.getter(GetterCall::only(group.settings().name.clone()));
-    Some(caller::loader_of(&group)?.offer(&getter, request.keys.clone()))
+    Some(group.caller_loader()?.offer(&getter, request.keys.clone()))
 }
 
 /// The responses of one relay. It outlives its fetch during a refresh.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use groupcache_group::group::{Served, Source};
+use groupcache_group::group::{Answer, Source};
 use groupcache_group::loader::{LoadError, SourceError};
 use groupcache_group::peer::{
     FetchCachedRequest, FetchManyRequest, FetchOptions, FetchOutcome, FetchRequest, Reply,
@@ -118,7 +118,7 @@ impl RequestMessage for wire::FetchCachedRequest {
         Ok((Head { caller: self.caller, group: self.group, deadline_ms: None }, request))
     }
 
-    fn new_answer(reply: Reply<Vec<Option<Served>>>, now: Instant) -> wire::FetchCachedResponse {
+    fn new_answer(reply: Reply<Vec<Option<Answer>>>, now: Instant) -> wire::FetchCachedResponse {
         let answers = reply.answer.into_iter().map(|hit| match hit {
             Some(hit) => response(None, FetchOutcome::Found(hit), now),
             None => wire::FetchResponse::default(),
@@ -127,7 +127,7 @@ impl RequestMessage for wire::FetchCachedRequest {
         wire::FetchCachedResponse { version, answers: answers.collect() }
     }
 
-    fn read_answer(answer: wire::FetchCachedResponse, now: Instant) -> Option<Reply<Vec<Option<Served>>>> {
+    fn read_answer(answer: wire::FetchCachedResponse, now: Instant) -> Option<Reply<Vec<Option<Answer>>>> {
         let hits = answer.answers.into_iter().map(|answer| match fetched(answer, now)?.answer {
             FetchOutcome::Found(hit) => Some(hit),
             FetchOutcome::LoadError(_) | FetchOutcome::UnknownGroup => None,
@@ -184,7 +184,7 @@ pub fn fetched(response: wire::FetchResponse, now: Instant) -> Option<Reply<Fetc
     use fetch_response::Outcome as Wire;
     let wire::FetchResponse { version, outcome, hit } = response;
     let found = |item, keep| {
-        let mut answer = Served::new(item, Source::Peer, keep);
+        let mut answer = Answer::new(item, Source::Peer, keep);
         answer.is_hit = hit;
         FetchOutcome::Found(answer)
     };

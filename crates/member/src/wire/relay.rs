@@ -6,7 +6,7 @@ use bytes::Bytes;
 use groupcache_group::caller::{
     AttemptStatus, GetterRequest, TokenAction, TokenError, TokenRequest, WantedKey,
 };
-use groupcache_group::group::{Served, Source};
+use groupcache_group::group::{Answer, Source};
 use groupcache_group::loader::{LoadError, Loaded, SourceAnswer};
 use groupcache_group::metadata::Item;
 use groupcache_group::peer::FetchOutcome;
@@ -72,7 +72,7 @@ pub(crate) fn result_to_wire(
         let ttl_ms = if metadata.has_invalid_tags() { Some(0) } else { ttl.map(millis) };
         let expires = ttl_ms.map(|ms| after_millis(now, ms));
         let entry = Entry { outcome, loaded: now, expires, source_version: None };
-        Ok(FetchOutcome::Found(Served::new(Item { entry, metadata }, Source::Loader, true)))
+        Ok(FetchOutcome::Found(Answer::new(Item { entry, metadata }, Source::Loader, true)))
     });
     let outcome = found.unwrap_or_else(|error| FetchOutcome::LoadError(error.into()));
     wire::RelayedResult { attempt_id, result: Some(response(None, outcome, now)), source_version }
@@ -82,7 +82,7 @@ pub(crate) fn result_to_wire(
 pub(crate) fn result_from_wire(relayed: wire::RelayedResult) -> Option<Result<SourceAnswer, LoadError>> {
     let now = Instant::now();
     match fetched(relayed.result?, now)?.answer {
-        FetchOutcome::Found(Served { entry, metadata, .. }) => {
+        FetchOutcome::Found(Answer { entry, metadata, .. }) => {
             let ttl = entry.remaining(now);
             let loaded = Loaded { outcome: entry.outcome, ttl, version: relayed.source_version };
             Some(Ok(SourceAnswer::new(loaded, metadata)))

@@ -1,6 +1,6 @@
 //! An entry never lives longer on other nodes than on the node it came from, and keeps what the source said.
 
-use groupcache_group::group::{Served, Source};
+use groupcache_group::group::{Answer, Source};
 use groupcache_group::loader::{LoadError, SourceError, SourceStatus};
 use groupcache_group::metadata::{Metadata, TimeLimits};
 use groupcache_group::named::GroupName;
@@ -222,7 +222,7 @@ async fn values_and_negative_entries_keep_their_metadata() {
     for (entry, is_hit) in [(value, true), (absent, false)] {
         let item = Item { entry, metadata: metadata.clone() };
         assert_eq!(answered::<wire::PeekRequest>(Some(item.clone())), Some(item.clone()));
-        let mut served = Served::new(item, Source::Peer, true);
+        let mut served = Answer::new(item, Source::Peer, true);
         served.is_hit = is_hit;
         let found = FetchOutcome::Found(served);
         assert_eq!(answered::<wire::FetchRequest>(found.clone()), found);

@@ -8,7 +8,7 @@ use crate::read_through::ReadThrough;
 #[must_use]
 pub fn audit_report(group: &ReadThrough) -> Option<AuditReport> {
     let cache = &group.gets.cache;
-    let percent = cache.state.load().policies.audit_percent;
+    let percent = cache.state.load().settings.audit_percent;
     if percent == 0 {
         return None;
     }

@@ -29,7 +29,7 @@ const MIXER: RandomState = RandomState::with_seeds(1, 2, 3, 4);
 /// the entry is replaced, so no record needs a mark.
 pub(crate) fn sample(state: &GroupState, hash: u64, loaded: Instant) -> Option<f64> {
     let random = MIXER.hash_one((hash, state.leases.second(loaded)));
-    let is_sampled = random % 100 < u64::from(state.policies.audit_percent);
+    let is_sampled = random % 100 < u64::from(state.settings.audit_percent);
     is_sampled.then(|| f64::from((random >> 32) as u32) / f64::from(u32::MAX))
 }
 
@@ -42,7 +42,7 @@ pub(crate) fn schedule<'a>(
     hash: u64,
     entry: &Entry,
 ) -> PreparedEntry<'a> {
-    if state.policies.audit_percent == 0 || !state.view().is_some_and(|view| is_mine(view, key)) {
+    if state.settings.audit_percent == 0 || !state.view().is_some_and(|view| is_mine(view, key)) {
         return prepared;
     }
     if let Some(suspect) = suspects.get(hash) {
@@ -68,7 +68,7 @@ pub(crate) fn next_audit(state: &GroupState, key: &Key, now: Instant) -> Option<
 
 /// If only the audit wants the owner's entry refreshed now: the time until an ordinary refresh or load is due.
 pub(crate) fn time_ahead(state: &GroupState, found: &FoundEntry, now: Instant) -> Option<Duration> {
-    if state.policies.audit_percent == 0 {
+    if state.settings.audit_percent == 0 {
         return None;
     }
     let left = found.time_left(now);

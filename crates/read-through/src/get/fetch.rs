@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
-use groupcache_cluster::answer::{GetError, Origin, Served, Source};
+use groupcache_cluster::answer::{Answer, GetError, Origin, Source};
 use groupcache_cluster::caller::CallerLoader;
 use groupcache_cluster::hot::RecentKeys;
 use groupcache_cluster::peer::{
@@ -419,10 +419,10 @@ impl Fetches {
     pub(crate) fn receive(
         &self,
         peer: &Member,
-        mut answer: Served,
+        mut answer: Answer,
         context: &FetchContext,
         now: Instant,
-    ) -> Served {
+    ) -> Answer {
         self.cache.count(Count::FetchesAnswered);
         let bytes = answer.entry.value_bytes();
         if context.view.is_other_zone(&peer.zone) {
@@ -447,11 +447,11 @@ impl Fetches {
         &self,
         request: &KeyRequest,
         coverage: Coverage,
-        answer: Served,
+        answer: Answer,
         context: &FetchContext,
         now: Instant,
-    ) -> Served {
-        let Served { source, keep, is_hit, .. } = answer;
+    ) -> Answer {
+        let Answer { source, keep, is_hit, .. } = answer;
         let mut entry = answer.into_item();
         let kept = keep && self.keep_copy(request, coverage, context, &entry, now);
         if kept {
@@ -464,7 +464,7 @@ impl Fetches {
         if !kept && !confirms_copy {
             self.cache.remove_older(&request.key, request.hash, &entry, request.purge_state.generation);
         }
-        let mut served = Served::new(entry, source, keep);
+        let mut served = Answer::new(entry, source, keep);
         served.is_hit = is_hit;
         served
     }

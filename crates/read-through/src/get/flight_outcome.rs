@@ -1,13 +1,13 @@
 //! How a load or fetch ends.
 
-use groupcache_cluster::answer::{GetError, ServeError, Served};
+use groupcache_cluster::answer::{Answer, GetError, GetFailure};
 
 /// What all Gets that wait for a flight are told.
 #[derive(Clone)]
 pub(crate) enum FlightOutcome {
     /// A value or "no such key", which may be a stale entry in place of a failure.
-    Answered(Served),
-    Failed(ServeError),
+    Answered(Answer),
+    Failed(GetFailure),
     /// The group's callers load its values, and none has offered to. This is a miss, not a failure.
     NoGetter,
 }

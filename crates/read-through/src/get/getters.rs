@@ -1,7 +1,7 @@
 //! The getters of a group with `loader: Caller`, as its read path sees them. See `docs/design/caller-loads.md`.
 
 use groupcache_cluster::caller::{self, CallerLoader};
-use groupcache_cluster::loader::{Loader, SourceError};
+use groupcache_cluster::loader::SourceError;
 use groupcache_store::value::Key;
 
 use crate::get::flight_outcome::FlightOutcome;
@@ -11,8 +11,8 @@ use crate::get::flight_outcome::FlightOutcome;
 pub(crate) struct Getters(Option<CallerLoader>);
 
 impl Getters {
-    pub(crate) fn of(loader: &dyn Loader) -> Self {
-        Getters(caller::downcast(loader).cloned())
+    pub(crate) fn new(callers: Option<CallerLoader>) -> Self {
+        Getters(callers)
     }
 
     /// The loader, if the group's callers load its values.

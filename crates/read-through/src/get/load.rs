@@ -1,18 +1,18 @@
 //! Local loads. Keys that miss together are batched into loader calls; each result is cached independently.
 
-use std::collections::BTreeMap;
 use std::future::ready;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
-use futures::{FutureExt, StreamExt, stream};
-use groupcache_cluster::answer::{GetError, Origin, Served, Source};
+use futures::future::lazy;
+use futures::{FutureExt, Stream, StreamExt, stream};
+use groupcache_cluster::answer::{Answer, GetError, Origin, Source};
 use groupcache_cluster::expiry::{NON_OWNER_TTL, after, expiry_time};
 use groupcache_cluster::explanation::NotCached;
 use groupcache_cluster::loader::{
-    KeyResults, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer, SourceError,
+    LoadError, LoadManyRequest, LoadRequest, LoadResult, Loaded, Loader, SourceAnswer, SourceError,
 };
 use groupcache_cluster::settings::{AbandonedLoads, Settings};
 use groupcache_cluster::stats::Count;
@@ -45,6 +45,8 @@ pub(crate) const CONCURRENT_CALLS: usize = 64;
 /// The size limit for the keys in one call of the loader: enough for a thousand of the longest keys, and far
 /// below the limit of gRPC servers.
 const MAX_KEY_BYTES_PER_CALL: usize = 1 << 20;
+
+type SentLoad = (Miss, LoadConditions);
 
 /// The state at the moment when a load is sent. It decides whether the result may be cached.
 struct LoadConditions {
@@ -169,7 +171,7 @@ impl Loads {
         if misses.len() == 1 {
             return self.call_loader(misses).await;
         }
-        let max_keys = self.cache.state.load().loader.max_keys();
+        let max_keys = self.cache.state.load().loader.status().max_keys;
         // Each call has its own task, because decoding the answers takes CPU time.
         let calls = split_into_calls(misses, max_keys)
             .into_iter()
@@ -209,100 +211,66 @@ impl Loads {
         }
         let timeout = timeout.saturating_add(admission.extra_time);
         let deadline = after(Instant::now(), timeout);
-        let sent: Vec<LoadConditions> =
+        let sent: Vec<_> =
             misses.iter().map(|miss| self.load_conditions(miss, &loader, misses.len() == 1)).collect();
-        let batch = self.batch_request(&misses, deadline);
-        if let Some(results) = batch.as_ref().and_then(|batch| loader.load_each(batch)) {
-            let mut open = misses.into_iter().zip(sent).enumerate().collect();
-            let each = self.finish_each(&mut open, results).map(Ok::<_, LoadError>);
-            // Boxed, so that the task of every load does not reserve space for it.
-            if let Err(error) =
-                span.around(Box::pin(call_with_deadline(timeout, deadline, &*loader, each))).await
-            {
-                span.fail(&error);
-                for (miss, _) in open.into_values() {
-                    self.finish_load(miss, Some(timeout), Err(error.clone().into()));
-                }
+        let mut results = pin!(self.ask_loader(&*loader, &misses, &sent[0], deadline));
+        let mut open: Vec<Option<SentLoad>> = misses.into_iter().zip(sent).map(Some).collect();
+        // Each load ends as its result arrives, because the later results may need the memory of the earlier ones.
+        loop {
+            let next = pin!(call_with_deadline(timeout, deadline, &*loader, results.next().map(Ok)));
+            let Some(next) = span.around(while_active(open.iter().flatten().map(flight_of), next)).await
+            else {
+                return;
+            };
+            let finished = match next {
+                Ok(Some(arrived)) => take_answered(&mut open, arrived),
+                Ok(None) => take_all(
+                    &mut open,
+                    LoadError::internal(format!("{}: no result for the key", loader.name())),
+                ),
+                Err(error) => take_all(&mut open, error),
+            };
+            finished.iter().for_each(|(_, result)| span.note_result(result));
+            if open.iter().all(Option::is_none) {
+                drop(admission);
+                // Ended before the Gets are answered, so that it nests within their spans.
+                drop(span);
+                return self.finish_loads(finished);
             }
-            return;
-        }
-        let answers = call_with_deadline(
-            timeout,
-            deadline,
-            &*loader,
-            self.ask_loader(&*loader, &misses, &sent, batch, deadline),
-        );
-        let Some(answers) = span.around(while_active(flights(&misses), pin!(answers))).await else { return };
-        drop(admission);
-        let took = sent
-            .first()
-            .map(|first| self.cache.leases.clock().now().saturating_duration_since(first.sent_at));
-        let answers: Vec<_> =
-            answers.unwrap_or_else(|error| misses.iter().map(|_| Err(error.clone())).collect());
-        answers.iter().for_each(|answer| span.note_result(answer));
-        // Ended before the Gets are answered, so that it nests within their spans.
-        drop(span);
-        for ((miss, sent), answer) in misses.into_iter().zip(sent).zip(answers) {
-            self.finish_load(miss, took, answer.map(|loaded| (sent, loaded)));
+            self.finish_loads(finished);
         }
     }
 
-    /// Counts and builds the request for several keys; `None` for a single one.
-    fn batch_request(&self, misses: &[Miss], deadline: Instant) -> Option<LoadManyRequest> {
-        if misses.len() == 1 {
-            return None;
+    /// The results of one call, in the groups in which they arrive. The call starts when the stream is first polled,
+    /// where a panic is caught.
+    fn ask_loader<'a>(
+        &self,
+        loader: &'a dyn Loader,
+        misses: &[Miss],
+        first: &LoadConditions,
+        deadline: Instant,
+    ) -> impl Stream<Item = Vec<(usize, LoadResult)>> + use<'a> {
+        let group = self.cache.name.clone();
+        if let [alone] = misses {
+            alone.flight.report_to_simulation();
+            let request = LoadRequest { group, key: alone.request.key.clone(), deadline };
+            let cached = first.revalidation.as_ref().map(|revalidation| revalidation.cached.metadata.clone());
+            let load = async move { vec![(0, loader.load(request, cached.unwrap_or_default()).await)] };
+            return load.into_stream().left_stream();
         }
         self.cache.count(Count::LoadManys);
         self.cache.count_many(Count::LoadManyKeys, misses.len() as u64);
         let keys = misses.iter().map(|miss| miss.request.key.clone()).collect();
-        Some(LoadManyRequest { group: self.cache.name.clone(), keys, deadline })
+        let request = LoadManyRequest { group, keys, deadline };
+        lazy(move |_| loader.load_many(request)).flatten_stream().ready_chunks(misses.len()).right_stream()
     }
 
-    /// Ends each load of a batch as its result arrives. The later results may need the memory of the earlier ones.
-    async fn finish_each(
-        &self,
-        open: &mut BTreeMap<usize, (Miss, LoadConditions)>,
-        mut results: KeyResults<'_>,
-    ) {
-        loop {
-            let next = while_active(open.values().map(flight_of), results.next()).await;
-            let Some((index, answer)) = next.flatten() else { return };
-            if let Some((miss, sent)) = open.remove(&index) {
-                let took = self.cache.leases.clock().now().saturating_duration_since(sent.sent_at);
-                self.finish_load(miss, Some(took), answer.map(|loaded| (sent, loaded)));
-            }
+    fn finish_loads(&self, finished: Vec<(SentLoad, LoadResult)>) {
+        let now = self.cache.leases.clock().now();
+        for ((miss, sent), result) in finished {
+            let took = now.saturating_duration_since(sent.sent_at);
+            self.finish_load(miss, Some(took), result.map(|answer| (sent, answer)));
         }
-    }
-
-    /// Calls the loader and returns one result for each key.
-    async fn ask_loader(
-        &self,
-        loader: &dyn Loader,
-        misses: &[Miss],
-        sent: &[LoadConditions],
-        batch: Option<LoadManyRequest>,
-        deadline: Instant,
-    ) -> Result<Vec<Result<SourceAnswer, SourceError>>, SourceError> {
-        let Some(batch) = batch else {
-            let alone = &misses[0];
-            let request =
-                LoadRequest { group: self.cache.name.clone(), key: alone.request.key.clone(), deadline };
-            alone.flight.report_to_simulation();
-            let cached =
-                sent[0].revalidation.as_ref().map(|revalidation| revalidation.cached.metadata.clone());
-            return Ok(vec![loader.load_with_metadata(request, cached.unwrap_or_default()).await]);
-        };
-        let answers = loader.load_many_with_metadata(batch).await?;
-        if answers.len() == misses.len() {
-            return Ok(answers);
-        }
-        let name = loader.name();
-        let results = answers.len();
-        let keys = misses.len();
-        let message = format!(
-            "{name}: {results} results for {keys} keys in one call; the loader must return one result per key"
-        );
-        Err(LoadError::internal(message).into())
     }
 
     /// Counts a load that has ended, and answers the Gets that wait for it. `took`: the time of the loader.
@@ -373,7 +341,7 @@ impl Loads {
         conditions: &LoadConditions,
         loaded: Loaded,
         metadata: Metadata,
-    ) -> (Served, Option<NotCached>) {
+    ) -> (Answer, Option<NotCached>) {
         let hash = *hash;
         let settings = self.cache.settings();
         let now = self.cache.leases.clock().now();
@@ -445,7 +413,7 @@ impl Loads {
         }
         // An entry cached while this node is partitioned must not be copied to other nodes.
         let keep = kept && self.cache.leases.serves(conditions.sent_at);
-        (Served::new(entry, Source::Loader, keep), not_kept)
+        (Answer::new(entry, Source::Loader, keep), not_kept)
     }
 
     /// Inserts a loaded entry into the main cache, unless it was purged since the load was sent.
@@ -456,8 +424,20 @@ impl Loads {
     }
 }
 
-fn flight_of((miss, _): &(Miss, LoadConditions)) -> &FlightLeader<FlightOutcome> {
+fn flight_of((miss, _): &SentLoad) -> &FlightLeader<FlightOutcome> {
     &miss.flight
+}
+
+fn take_answered(
+    open: &mut [Option<SentLoad>],
+    arrived: Vec<(usize, LoadResult)>,
+) -> Vec<(SentLoad, LoadResult)> {
+    arrived.into_iter().filter_map(|(at, result)| Some((open.get_mut(at)?.take()?, result))).collect()
+}
+
+fn take_all(open: &mut [Option<SentLoad>], error: LoadError) -> Vec<(SentLoad, LoadResult)> {
+    let error = SourceError::from(error);
+    open.iter_mut().filter_map(Option::take).map(|load| (load, Err(error.clone()))).collect()
 }
 
 /// Distributes misses over calls of at most `max_keys` keys. A miss that must wait for an earlier load of its key gets
@@ -483,27 +463,25 @@ fn split_into_calls(misses: Vec<Miss>, max_keys: usize) -> Vec<Vec<Miss>> {
 }
 
 /// Runs a call of the loader until its deadline. A timeout and a panic become errors.
-async fn call_with_deadline<T, E: From<LoadError>>(
+async fn call_with_deadline<T>(
     timeout: Duration,
     deadline: Instant,
     loader: &dyn Loader,
-    result: impl Future<Output = Result<T, E>>,
-) -> Result<T, E> {
+    result: impl Future<Output = Result<T, LoadError>>,
+) -> Result<T, LoadError> {
     timeout_at(deadline, catch_panic(loader, result)).await.unwrap_or_else(|_| {
         let message = format!("{}: no answer within {timeout:?}", loader.name()).into();
-        Err(LoadError::Failed { code: DEADLINE_EXCEEDED, message }.into())
+        Err(LoadError::Failed { code: DEADLINE_EXCEEDED, message })
     })
 }
 
 /// Turns a panic of the loader into an error.
-fn catch_panic<T, E: From<LoadError>>(
+fn catch_panic<T>(
     loader: &dyn Loader,
-    result: impl Future<Output = Result<T, E>>,
-) -> impl Future<Output = Result<T, E>> {
+    result: impl Future<Output = Result<T, LoadError>>,
+) -> impl Future<Output = Result<T, LoadError>> {
     AssertUnwindSafe(result).catch_unwind().map(move |result| match result {
         Ok(result) => result,
-        Err(_) => {
-            Err(LoadError::internal(format!("{}: the loader panicked; see its log", loader.name())).into())
-        }
+        Err(_) => Err(LoadError::internal(format!("{}: the loader panicked; see its log", loader.name()))),
     })
 }

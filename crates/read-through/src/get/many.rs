@@ -7,11 +7,9 @@
 use std::borrow::Borrow;
 
 use groupcache_cluster::activity::recent::Event;
-use groupcache_cluster::answer::{Origin, ServeError, Served};
+use groupcache_cluster::answer::{Answer, GetFailure, Origin};
 use groupcache_cluster::batch::Tally;
 use groupcache_cluster::budget::ValueBudget;
-use groupcache_cluster::hit::FromHit;
-use groupcache_cluster::key_list::KeyList;
 use groupcache_cluster::loader::LoadError;
 use groupcache_cluster::stats::{Count, GetInProgress};
 use groupcache_store::value::{IntoKey, Key};
@@ -34,7 +32,7 @@ pub(crate) async fn serve<K: Borrow<[u8]> + Sync>(
     origin: Origin,
     deadline: Instant,
     budget: impl ValueBudget,
-) -> Vec<Result<Served, ServeError>>
+) -> Vec<Result<Answer, GetFailure>>
 where
     for<'k> &'k K: IntoKey,
 {
@@ -43,7 +41,7 @@ where
     }
     let mut results = Vec::with_capacity(keys.len());
     let mut tally = Tally::new(budget);
-    let (hits, _) = see_first_hits(&gets.cache, keys, origin, |hit| {
+    let hits = see_first_hits(&gets.cache, keys, origin, |hit| {
         let result = Ok(hit);
         if tally.admit(&result, results.is_empty()) {
             results.push(result);
@@ -159,15 +157,15 @@ fn look_up(
 }
 
 /// Answers a peer with the hits among its keys, until their values exceed `max_bytes`. It neither waits nor loads.
-pub(crate) fn cached_for_peer(cache: &LocalCache, keys: &[Key], max_bytes: usize) -> Vec<Option<Served>> {
+pub(crate) fn cached_for_peer(cache: &LocalCache, keys: &[Key], max_bytes: usize) -> Vec<Option<Answer>> {
     let state = cache.state.load();
     let Some(at) = state.lookup_time(Origin::Peer) else { return Vec::new() };
     state.caches.prefetch_main(keys);
     let mut answers = Vec::with_capacity(keys.len());
     let mut bytes = 0;
     for key in keys {
-        let answer: Option<Served> = cache.cached_at(&state, key.as_bytes(), Origin::Peer, at);
-        bytes += answer.as_ref().map_or(0, Served::bytes);
+        let answer = cache.cached_at(&state, key.as_bytes(), Origin::Peer, at);
+        bytes += answer.as_ref().map_or(0, Answer::bytes);
         if bytes > max_bytes {
             break;
         }
@@ -177,36 +175,33 @@ pub(crate) fn cached_for_peer(cache: &LocalCache, keys: &[Key], max_bytes: usize
 }
 
 /// Passes the leading hits to `see`. If they are all the keys, this counts as the GetMany.
-pub(crate) fn see_and_count_hits<'a, A: FromHit>(
+pub(crate) fn see_and_count_hits<K: Borrow<[u8]>>(
     cache: &LocalCache,
-    keys: impl KeyList<'a>,
+    keys: &[K],
     origin: Origin,
-    see: impl FnMut(A) -> bool,
+    see: impl FnMut(Answer) -> bool,
 ) {
-    let (_, is_complete) = see_first_hits(cache, keys, origin, see);
-    if is_complete && origin == Origin::Client {
+    let hits = see_first_hits(cache, keys, origin, see);
+    if hits == keys.len() && origin == Origin::Client {
         cache.count(Count::GetManys);
     }
 }
 
-/// The same without counting a GetMany. Returns the number of hits, and whether they were all the keys.
-fn see_first_hits<'a, A: FromHit>(
+/// The same without counting a GetMany. Returns the number of hits.
+fn see_first_hits<K: Borrow<[u8]>>(
     cache: &LocalCache,
-    keys: impl KeyList<'a>,
+    keys: &[K],
     origin: Origin,
-    mut see: impl FnMut(A) -> bool,
-) -> (usize, bool) {
+    mut see: impl FnMut(Answer) -> bool,
+) -> usize {
     let state = cache.state.load();
-    let at = state.lookup_time(origin);
-    let mut keys = keys.prefetched(&state.caches);
-    let Some(at) = at else { return (0, keys.next().is_none()) };
-    let mut hits = 0;
-    for key in keys.by_ref() {
-        let Some(answer) = cache.cached_at(&state, key, origin, at) else { return (hits, false) };
-        hits += 1;
+    let Some(at) = state.lookup_time(origin) else { return 0 };
+    state.caches.prefetch(keys);
+    for (hits, key) in keys.iter().enumerate() {
+        let Some(answer) = cache.cached_at(&state, key.borrow(), origin, at) else { return hits };
         if !see(answer) {
-            return (hits, keys.next().is_none());
+            return hits + 1;
         }
     }
-    (hits, true)
+    keys.len()
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_cluster::answer::{GetError, Origin, Served, Source};
+use groupcache_cluster::answer::{Answer, GetError, Origin, Source};
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::loader::LoadError;
 use groupcache_cluster::rules;
@@ -192,7 +192,7 @@ pub(crate) fn no_memory(cache: &LocalCache, keys: usize) -> GetError {
 
 /// The key's entry, if the settings and the source allow it in place of an error. Each Get looks it up when it is about
 /// to answer, so a purged entry is gone (P1), and many failed flights do not hold their values at once.
-pub(crate) fn answer_in_place_of_error(cache: &LocalCache, key: &Key, origin: Origin) -> Option<Served> {
+pub(crate) fn answer_in_place_of_error(cache: &LocalCache, key: &Key, origin: Origin) -> Option<Answer> {
     let state = cache.state.load();
     if state.settings.stale_if_error.is_zero() {
         return None;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use futures::{StreamExt, stream};
-use groupcache_cluster::answer::{GetError, Origin, ServeError, Served, Source};
+use groupcache_cluster::answer::{Answer, GetError, GetFailure, Origin, Source};
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::peer::{PeekManyRequest, PeekRequest, PeerError};
 use groupcache_cluster::rules;
@@ -63,11 +63,11 @@ struct PeekContext {
 }
 
 /// Gets a key only if it is cached and fresh, on this node or on its owner.
-pub(crate) async fn serve_without_loading(
+pub(crate) async fn get_without_loading(
     cache: &LocalCache,
     key: Key,
     deadline: Instant,
-) -> Result<Option<Served>, ServeError> {
+) -> Result<Option<Answer>, GetFailure> {
     cache.wait_for_new_leases(&key, Origin::Client, deadline).await;
     if let Some(answer) = cache.cached(key.as_bytes(), Origin::Client) {
         return Ok(Some(answer));
@@ -86,7 +86,7 @@ pub(crate) async fn serve_without_loading(
         let limit = start + (deadline.saturating_duration_since(start) / 2).min(MAX_OWNER_TIME);
         let call = cache.call_to_peer(view.version(), limit, PeekRequest { key: key.clone() });
         if let Ok(reply) = cache.peers.ask(owner, call).await {
-            return Ok(reply.answer.map(|item| Served::new(item, Source::Peer, false)));
+            return Ok(reply.answer.map(|item| Answer::new(item, Source::Peer, false)));
         }
     }
     if Instant::now() < deadline { Ok(None) } else { Err(GetError::DeadlineExceeded.into()) }
@@ -320,7 +320,7 @@ impl Peeks {
         if keep {
             self.cache.share_value(&request.key, &mut entry.entry, now);
         }
-        finish_miss(&self.cache, peek.miss, FlightOutcome::Answered(Served::new(entry, Source::Peer, keep)));
+        finish_miss(&self.cache, peek.miss, FlightOutcome::Answered(Answer::new(entry, Source::Peer, keep)));
         None
     }
 }

@@ -16,8 +16,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use groupcache_cluster::answer::{Origin, Served, Source};
+use groupcache_cluster::answer::{Answer, Origin, Source};
 use groupcache_cluster::expiry::after;
+use groupcache_cluster::loader::LoaderStatus;
 use groupcache_cluster::simulation::{Rule, is_off};
 use groupcache_cluster::stats::Count;
 use groupcache_store::value::Key;
@@ -152,7 +153,7 @@ impl Refreshes {
         key: &Key,
         origin: Origin,
         now: Instant,
-    ) -> Option<Served> {
+    ) -> Option<Answer> {
         let state = self.cache.state.load_full();
         let found = state.find(key.as_bytes(), origin, now)?;
         if !found.is_fresh(now) && !may_serve_stale(&state, key, &found, now) {
@@ -270,13 +271,11 @@ impl Refreshes {
         if upstream == Upstream::Owner {
             return Limits { keys_per_call: MAX_KEYS_PER_CALL, calls: MAX_CALLS, audit_calls: 0 };
         }
-        let loader = &self.cache.state.load().loader;
-        let max_keys = loader.max_keys().max(1);
-        let capacity = loader.capacity();
+        let LoaderStatus { max_keys, capacity, .. } = self.cache.state.load().loader.status();
         let running_calls = self.loads.calls();
         let calls = if running_calls < capacity { (capacity / 2).clamp(1, MAX_CALLS) } else { 1 };
         let audit_calls = if running_calls < capacity.div_ceil(2) { calls.div_ceil(2) } else { 0 };
-        Limits { keys_per_call: max_keys.min(MAX_KEYS_PER_CALL), calls, audit_calls }
+        Limits { keys_per_call: max_keys.clamp(1, MAX_KEYS_PER_CALL), calls, audit_calls }
     }
 
     /// Starts the flights of the entries that still need a refresh.

@@ -2,8 +2,6 @@
 //!
 //! These reads do not count in the statistics or as uses of the entries.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,20 +9,16 @@ use groupcache_cluster::answer::Origin;
 use groupcache_cluster::handoff::{Cursor, Page, PageRequest};
 use groupcache_cluster::peer::PeerError;
 use groupcache_cluster::rules;
-use groupcache_cluster::simulation::uses_blocking_threads;
 use groupcache_cluster::view::View;
 use groupcache_ring::State;
-use groupcache_store::cache::Cache;
 use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
 use crate::cache::LocalCache;
 use crate::handoff::source::pages::Listing;
 use crate::handoff::source::receivers::{ReceiverState, Receivers};
-use crate::owners::is_owner;
 
 mod pages;
 mod receivers;
@@ -38,26 +32,15 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The size limit for the values in an answer for several keys; a single value may be larger.
 const MAX_VALUE_BYTES: usize = 256 << 10;
 
-/// The size limit for the keys in one list.
-const MAX_KEY_BYTES: usize = 4 << 20;
-
-/// The limit on concurrent key listings. Each scans all entries.
-const CONCURRENT_LISTS: usize = 1;
-
 /// Answers the requests of new owners.
-pub(crate) struct HandoffSource {
+pub struct HandoffSource {
     cache: Arc<LocalCache>,
-    list_permits: Arc<Semaphore>,
     receivers: Mutex<Receivers>,
 }
 
 impl HandoffSource {
     pub(crate) fn new(cache: Arc<LocalCache>) -> Self {
-        HandoffSource {
-            cache,
-            list_permits: Arc::new(Semaphore::new(CONCURRENT_LISTS)),
-            receivers: Mutex::new(Receivers::new()),
-        }
+        HandoffSource { cache, receivers: Mutex::new(Receivers::new()) }
     }
 
     /// Forgets which receivers are done, because the ring has changed.
@@ -65,8 +48,11 @@ impl HandoffSource {
         *self.receivers.lock() = Receivers::new();
     }
 
-    /// Lists the next keys that `receiver` owns.
-    pub(crate) async fn list_page(&self, receiver: &str, request: PageRequest) -> Result<Page, PeerError> {
+    /// Lists the next keys that `receiver` owns, most used first.
+    ///
+    /// # Errors
+    /// If that node has another ring.
+    pub async fn list_page(&self, receiver: &str, request: PageRequest) -> Result<Page, PeerError> {
         let PageRequest { ring_hash, cursor } = request;
         let view = self.view_with_ring(ring_hash)?;
         let state = self.cache.state.load_full();
@@ -87,7 +73,7 @@ impl HandoffSource {
     }
 
     /// True while a new owner copies this node's entries.
-    pub(crate) fn is_sending(&self) -> bool {
+    pub fn is_sending(&self) -> bool {
         self.receivers.lock().has_paged_within(STALL_TIMEOUT)
     }
 
@@ -99,7 +85,7 @@ impl HandoffSource {
     }
 
     /// While this node is Draining, waits until all owners are done with its entries or have stopped asking.
-    pub(crate) async fn wait_for_receivers(&self, deadline: Instant) {
+    pub async fn wait_for_receivers(&self, deadline: Instant) {
         while let Some(view) = self.cache.view().filter(|view| view.my_state() == Some(State::Draining)) {
             let unfinished = self.receivers.lock().unfinished(&view);
             if unfinished.is_empty() {
@@ -116,7 +102,7 @@ impl HandoffSource {
     }
 
     /// The key's entry in the main cache, if this node may serve it to peers (K6).
-    pub(crate) fn held_item(&self, key: &[u8]) -> Option<Item> {
+    pub fn held_item(&self, key: &[u8]) -> Option<Item> {
         let now = self.cache.leases.clock().now();
         let state = self.cache.state.load();
         if !state.may_serve_to(Origin::Peer, now) {
@@ -127,7 +113,7 @@ impl HandoffSource {
     }
 
     /// The entries for as many leading keys as fit into one response; `None` without a lease.
-    pub(crate) fn held_items(&self, keys: &[Key]) -> Option<Vec<Option<Item>>> {
+    pub fn held_items(&self, keys: &[Key]) -> Option<Vec<Option<Item>>> {
         if !self.cache.state.load().may_serve_to(Origin::Peer, self.cache.leases.clock().now()) {
             return None;
         }
@@ -137,26 +123,10 @@ impl HandoffSource {
         }
         Some(items)
     }
-
-    /// Lists keys that `owner` owns, most recently used first; `None` without a lease.
-    pub(crate) async fn keys_owned_by(&self, owner: &str, limit: usize) -> Option<Vec<Key>> {
-        let permit = self.list_permits.clone().acquire_owned().await.ok()?;
-        let state = self.cache.state.load_full();
-        if !state.may_serve_to(Origin::Peer, self.cache.leases.clock().now()) {
-            return None;
-        }
-        let view = state.view.clone()?;
-        let name = owner.to_owned();
-        let list = move || {
-            let _permit = permit;
-            most_recently_used(&state.caches.main, &view, &name, limit)
-        };
-        if uses_blocking_threads() { tokio::task::spawn_blocking(list).await.ok() } else { Some(list()) }
-    }
 }
 
 /// Looks up as many leading keys as fit into one response, at least one.
-pub fn leading_items(keys: &[Key], look_up: impl Fn(&[u8]) -> Option<Item>) -> Vec<Option<Item>> {
+fn leading_items(keys: &[Key], look_up: impl Fn(&[u8]) -> Option<Item>) -> Vec<Option<Item>> {
     let mut entries = Vec::with_capacity(keys.len());
     let mut bytes = 0;
     for key in keys {
@@ -168,30 +138,4 @@ pub fn leading_items(keys: &[Key], look_up: impl Fn(&[u8]) -> Option<Item>) -> V
         entries.push(entry);
     }
     entries
-}
-
-/// Up to `limit` keys that `owner` owns, most recently used first, as far as they fit into one response.
-#[must_use]
-pub fn most_recently_used(main: &Cache, view: &View, owner: &str, limit: usize) -> Vec<Key> {
-    // The least recently used entry is on top, and is removed first.
-    let mut newest: BinaryHeap<Reverse<(u32, Key)>> = BinaryHeap::new();
-    main.for_each(&mut |entry| {
-        let full = newest.len() >= limit;
-        let late = full && newest.peek().is_none_or(|Reverse((used, _))| entry.used() <= *used);
-        if late || !is_owner(view, owner, entry.key_bytes()) {
-            return;
-        }
-        if full {
-            newest.pop();
-        }
-        newest.push(Reverse((entry.used(), entry.key())));
-    });
-    let mut bytes = 0;
-    let listed = newest.into_sorted_vec().into_iter().map(|Reverse((_, key))| key);
-    listed
-        .take_while(|key| {
-            bytes += key.as_bytes().len();
-            bytes <= MAX_KEY_BYTES
-        })
-        .collect()
 }

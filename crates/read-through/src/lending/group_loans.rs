@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use groupcache_cluster::peer::PurgeTarget;
-use groupcache_cluster::settings::Settings;
+use groupcache_cluster::settings::{NearCache, Settings};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -12,7 +12,6 @@ use crate::lending::lender::Lender;
 use crate::lending::messages::MAX_LEASE;
 use crate::lending::pending::PendingHolders;
 
-#[derive(Default)]
 pub(crate) struct GroupLoans {
     /// Unset in a standalone group.
     lender: OnceLock<Arc<Lender>>,
@@ -22,12 +21,13 @@ pub(crate) struct GroupLoans {
 }
 
 impl GroupLoans {
-    pub(crate) fn set_lender(&self, lender: Arc<Lender>) {
-        let _ = self.lender.set(lender);
+    pub(crate) fn new(settings: &Settings) -> Self {
+        let was_enabled = AtomicBool::new(lends(settings));
+        GroupLoans { lender: OnceLock::new(), was_enabled, former_aliases: Mutex::default() }
     }
 
-    pub(crate) fn note_enabled(&self) {
-        self.was_enabled.store(true, Ordering::Relaxed);
+    pub(crate) fn set_lender(&self, lender: Arc<Lender>) {
+        let _ = self.lender.set(lender);
     }
 
     /// True if the group lends or has done so. Other nodes may not have adopted the change yet.
@@ -35,13 +35,15 @@ impl GroupLoans {
         self.was_enabled.load(Ordering::Relaxed)
     }
 
-    /// Call it before the settings change. Returns true if an alias is removed: then invalidate all copies afterwards.
-    pub(crate) fn note_aliases(&self, old: &Settings, new: &Settings, now: Instant) -> bool {
+    /// Call it before the settings change. Returns true if an alias is removed or lending ends: then invalidate all
+    /// copies afterwards.
+    pub(crate) fn note_change(&self, old: &Settings, new: &Settings, now: Instant) -> bool {
+        self.was_enabled.fetch_or(lends(new), Ordering::Relaxed);
         let mut former = self.former_aliases.lock();
         let before = former.len();
         let removed = old.aliases.iter().filter(|alias| !new.aliases.contains(alias));
         former.extend(removed.map(|alias| (alias.clone(), now + MAX_LEASE * 2)));
-        former.len() > before
+        former.len() > before || (lends(old) && !lends(new))
     }
 
     /// Invalidates the copies in clients, after this node has dropped its own.
@@ -63,4 +65,8 @@ impl GroupLoans {
         }
         pending
     }
+}
+
+fn lends(settings: &Settings) -> bool {
+    settings.near_cache == NearCache::Leased
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use groupcache_cluster::answer::{Served, Source};
+use groupcache_cluster::answer::{Answer, Source};
 use groupcache_cluster::settings::NearCache;
 use groupcache_cluster::simulation::{Rule, is_off};
 use groupcache_store::cache::Record;
@@ -19,9 +19,9 @@ pub(crate) fn lend(
     borrower: &Borrower,
     group: &str,
     key: &[u8],
-    answer: &Served,
+    answer: &Answer,
 ) -> Option<Loan> {
-    if cache.state.load().policies.near_cache != NearCache::Leased || answer.source == Source::Stale {
+    if cache.state.load().settings.near_cache != NearCache::Leased || answer.source == Source::Stale {
         return None;
     }
     // A miss is often not cached, and should not leave a record.
@@ -40,7 +40,7 @@ fn lendable_until(
     cache: &LocalCache,
     group: &str,
     key: &[u8],
-    answer: &Served,
+    answer: &Answer,
     now: Instant,
 ) -> Option<Timestamp> {
     if is_off(Rule::LendOnlyCached) {
@@ -56,7 +56,7 @@ fn lendable_until(
     let is_covered = !state.cut_off && state.view().is_some_and(|view| view.go_processes().is_empty());
     if !has_name
         || !is_covered
-        || state.policies.near_cache != NearCache::Leased
+        || state.settings.near_cache != NearCache::Leased
         || answer.metadata.has_unknown_tags()
     {
         return None;

@@ -8,7 +8,7 @@ use groupcache_cluster::clock::Clock;
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::peer::{self, LeaseSecret, PurgeTarget};
 use groupcache_cluster::selector::Selector;
-use groupcache_cluster::settings::Settings;
+use groupcache_cluster::settings::{NearCache, Settings};
 use groupcache_cluster::view::View;
 use groupcache_ring::{Member, Snapshot, Version};
 use groupcache_store::value::Key;
@@ -345,11 +345,9 @@ async fn n8_a_new_process_waits_for_the_clients_of_its_predecessor() {
     for (lends, uptime, millis) in
         [(true, 0, LEASE), (true, 1_000, LEASE - 1_000), (true, LEASE, 0), (false, 0, 0)]
     {
-        let loans = GroupLoans::default();
+        let near_cache = if lends { NearCache::Leased } else { NearCache::Unleased };
+        let loans = GroupLoans::new(&Settings { near_cache, ..Settings::new("g", 1) });
         loans.set_lender(Lender::new(Leases::new(Clock::runtime())));
-        if lends {
-            loans.note_enabled();
-        }
         sleep(Duration::from_millis(uptime)).await;
         let mut pending = loans.invalidate(&Settings::new("g", 1 << 20), &PurgeTarget::Group);
         assert_eq!(millis_of(pending.wait(&Clock::runtime())).await, millis, "{lends}, {uptime}");

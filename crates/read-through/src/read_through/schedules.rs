@@ -60,6 +60,7 @@ impl World {
         let group = ReadThrough::new(
             settings,
             Arc::new(loader),
+            None,
             Arc::new(NoPeers),
             granted(),
             Scale::FULL,
@@ -70,7 +71,7 @@ impl World {
     }
 
     fn get(&self, floor: u64) {
-        let answer = future::block_on(self.group.get(key(), Origin::Client, self.soon)).unwrap();
+        let answer = future::block_on(super::tests::get_or_load(&self.group, key(), self.soon)).unwrap();
         let Outcome::Value(value) = answer.entry.outcome else { panic!("the counter has a value") };
         let value = u64::from_le_bytes(value[..].try_into().unwrap());
         assert!(value >= floor, "{value} is answered after the purge of change {floor}");

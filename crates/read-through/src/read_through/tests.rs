@@ -165,15 +165,7 @@ async fn a_revalidation_that_starts_during_a_flush_is_not_cached() {
             "unchanged"
         }
 
-        fn load(&self, _: LoadRequest) -> BoxFuture<'_, Result<Loaded, LoadError>> {
-            unreachable!("the group calls load_with_metadata")
-        }
-
-        fn load_with_metadata(
-            &self,
-            _: LoadRequest,
-            cached: Metadata,
-        ) -> BoxFuture<'_, Result<SourceAnswer, SourceError>> {
+        fn load(&self, _: LoadRequest, cached: Metadata) -> BoxFuture<'_, Result<SourceAnswer, SourceError>> {
             Box::pin(async move {
                 drop(self.0.acquire().await);
                 Ok(SourceAnswer::not_modified(None, cached))
@@ -187,11 +179,15 @@ async fn a_revalidation_that_starts_during_a_flush_is_not_cached() {
     let ttl = Duration::from_secs(1);
     metadata.set_etag("1").unwrap();
     group
-        .set_with_metadata(key(0), "old".into(), metadata, Some(ttl), None, (Instant::now() + ttl).into())
+        .set(
+            key(0),
+            NewValue { value: "old".into(), metadata, ttl: Some(ttl), source_version: None },
+            (Instant::now() + ttl).into(),
+        )
         .await
         .unwrap();
     tokio::time::advance(ttl).await;
-    let mut get = std::pin::pin!(group.get(key(0), Origin::Client, Instant::now() + ttl));
+    let mut get = std::pin::pin!(get_or_load(&group, key(0), Instant::now() + ttl));
     assert!(tokio::time::timeout(ttl / 10, &mut get).await.is_err(), "the load is in flight");
     group.cache.drop_everything(|_raised_before_the_load| ());
     answers.add_permits(1);
@@ -239,6 +235,7 @@ async fn running_flights_do_not_keep_a_replaced_cache_in_memory() {
     let group = ReadThrough::new(
         Settings::new("g", 8 << 20),
         loader,
+        None,
         Arc::new(SilentPeers),
         Leases::standalone(),
         Scale::FULL,
@@ -252,7 +249,7 @@ async fn running_flights_do_not_keep_a_replaced_cache_in_memory() {
         .map(|n| {
             let group = group.clone();
             let deadline = Instant::now() + Duration::from_secs(60);
-            tokio::spawn(async move { group.get(key(n), Origin::Client, deadline).await })
+            tokio::spawn(async move { get_or_load(&group, key(n), deadline).await })
         })
         .collect();
     while group.sizes().flights < 20 {
@@ -284,6 +281,7 @@ async fn a_time_that_the_clock_cannot_count_is_no_limit() {
     let group = ReadThrough::new(
         settings,
         loader,
+        None,
         Arc::new(NoPeers),
         Leases::standalone(),
         Scale::FULL,
@@ -291,11 +289,11 @@ async fn a_time_that_the_clock_cannot_count_is_no_limit() {
     );
     group.adopt(view(1, "alone"));
     let in_a_second = Instant::now() + Duration::from_secs(1);
-    assert!(group.get(key(0), Origin::Client, in_a_second).await.is_ok());
+    assert!(get_or_load(&group, key(0), in_a_second).await.is_ok());
     assert_eq!(group.remove(vec![key(0)], None, in_a_second).await, Ok(()));
     // A node that is not a member fetches all keys.
     group.adopt(view(2, "stranger"));
-    assert!(group.get(key(0), Origin::Client, in_a_second).await.is_ok());
+    assert!(get_or_load(&group, key(0), in_a_second).await.is_ok());
 }
 
 /// Monitoring would take a counter that goes back for a restart.
@@ -345,5 +343,16 @@ proptest! {
             model.apply(step);
             model.check();
         }
+    }
+}
+
+pub(super) async fn get_or_load(
+    group: &ReadThrough,
+    key: Key,
+    deadline: Instant,
+) -> Result<Answer, GetFailure> {
+    match group.cached(key.as_bytes(), Origin::Client) {
+        Some(hit) => Ok(hit),
+        None => group.get_uncached(key, Origin::Client, deadline).await,
     }
 }

@@ -6,15 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use groupcache_group::loader::{
-    Admission, KeyResults, LatestDeadline, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader,
-    SourceAnswer, SourceError, WaiterCount,
+    Admission, KeyResults, LatestDeadline, LoadError, LoadManyRequest, LoadRequest, LoadResult, Loader,
+    LoaderStatus, SourceAnswer, WaiterCount,
 };
 use groupcache_group::metadata::Metadata;
+use groupcache_group::value::Key;
 use groupcache_postgres::feed::SHORT_TTL;
 use tokio::time::Instant;
 
 use crate::feeds::Feed;
-use crate::loaders::source::{load_many_without_metadata, load_without_metadata};
 
 /// Caps the TTL of loaded values while any of these feeds is not caught up, because invalidations may be missed.
 /// Likewise for a value from a standby that may have lagged too much, or from a table that no feed follows.
@@ -42,92 +42,32 @@ impl Loader for TtlCappingLoader {
         self.loader.name()
     }
 
-    fn knows_values(&self) -> bool {
-        self.loader.knows_values()
+    fn status(&self) -> LoaderStatus {
+        let has_late_feed = !self.feeds.iter().all(|feed| feed.state.is_caught_up());
+        LoaderStatus { has_late_feed, ..self.loader.status() }
     }
 
-    fn as_any(&self) -> Option<&dyn std::any::Any> {
-        self.loader.as_any()
-    }
-
-    fn capacity(&self) -> usize {
-        self.loader.capacity()
-    }
-
-    fn has_late_feed(&self) -> bool {
-        !self.feeds.iter().all(|feed| feed.state.is_caught_up())
-    }
-
-    fn admit<'a>(&'a self, request: &'a LoadRequest) -> BoxFuture<'a, Result<Admission, LoadError>> {
-        self.loader.admit(request)
-    }
-
-    fn admit_by_deadline<'a>(
+    fn admit<'a>(
         &'a self,
-        request: &'a LoadRequest,
-        deadline: LatestDeadline<'a>,
-    ) -> BoxFuture<'a, Result<Admission, LoadError>> {
-        self.loader.admit_by_deadline(request, deadline)
-    }
-
-    fn admit_by_demand<'a>(
-        &'a self,
-        request: &'a LoadRequest,
+        key: &'a Key,
         deadline: LatestDeadline<'a>,
         waiters: WaiterCount<'a>,
     ) -> BoxFuture<'a, Result<Admission, LoadError>> {
-        self.loader.admit_by_demand(request, deadline, waiters)
+        self.loader.admit(key, deadline, waiters)
     }
 
-    fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, LoadError>> {
-        load_without_metadata(self, request)
-    }
-
-    fn load_with_metadata(
-        &self,
-        request: LoadRequest,
-        cached: Metadata,
-    ) -> BoxFuture<'_, Result<SourceAnswer, SourceError>> {
+    fn load(&self, request: LoadRequest, cached: Metadata) -> BoxFuture<'_, LoadResult> {
         Box::pin(async move {
             let group = Arc::clone(&request.group);
             let start = Instant::now();
-            Ok(self.limit(self.loader.load_with_metadata(request, cached).await?, &group, start))
+            Ok(self.limit(self.loader.load(request, cached).await?, &group, start))
         })
     }
 
-    fn max_keys(&self) -> usize {
-        self.loader.max_keys()
-    }
-
-    fn load_many(
-        &self,
-        request: LoadManyRequest,
-    ) -> BoxFuture<'_, Result<Vec<Result<Loaded, LoadError>>, LoadError>> {
-        load_many_without_metadata(self, request)
-    }
-
-    fn load_many_with_metadata(
-        &self,
-        request: LoadManyRequest,
-    ) -> BoxFuture<'_, Result<Vec<Result<SourceAnswer, SourceError>>, SourceError>> {
-        Box::pin(async move {
-            let group = Arc::clone(&request.group);
-            let start = Instant::now();
-            let answers = self.loader.load_many_with_metadata(request).await?;
-            Ok(answers
-                .into_iter()
-                .map(|answer| answer.map(|loaded| self.limit(loaded, &group, start)))
-                .collect())
-        })
-    }
-
-    fn load_each(&self, request: &LoadManyRequest) -> Option<KeyResults<'_>> {
+    fn load_many(&self, request: LoadManyRequest) -> KeyResults<'_> {
         let group = Arc::clone(&request.group);
         let start = Instant::now();
-        let results = self.loader.load_each(request)?;
-        Some(Box::pin(
-            results
-                .map(move |(index, answer)| (index, answer.map(|loaded| self.limit(loaded, &group, start)))),
-        ))
+        let results = self.loader.load_many(request);
+        results.map(move |(at, result)| (at, result.map(|answer| self.limit(answer, &group, start)))).boxed()
     }
 }

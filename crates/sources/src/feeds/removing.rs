@@ -82,12 +82,12 @@ pub(super) async fn remove_from(
     // Allow time for the read lease of an unreachable node to expire.
     let deadline = || Instant::now() + groups.leases().bound() + settings.purge_timeout * 4;
     let removed = match &what {
-        PurgeTarget::Keys(keys) => group.remove(keys.to_vec(), None, deadline()).await.map(|()| what),
-        PurgeTarget::Group => group.flush(deadline()).await.map(|()| what),
+        PurgeTarget::Keys(keys) => group.remove(keys.to_vec(), None, deadline()).await.map(|_| what),
+        PurgeTarget::Group => group.flush(None, deadline()).await.map(|()| what),
         PurgeTarget::Matching(selector) => match group.remove_matching(selector.clone(), deadline()).await {
             Ok(()) => Ok(what),
             Err(RemoveMatchingError::Remove(error)) => Err(error),
-            Err(_) => group.flush(deadline()).await.map(|()| PurgeTarget::Group),
+            Err(_) => group.flush(None, deadline()).await.map(|()| PurgeTarget::Group),
         },
     };
     removed

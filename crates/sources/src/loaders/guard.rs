@@ -18,8 +18,8 @@ use std::time::Duration;
 use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use groupcache_group::loader::{
-    Admission, LatestDeadline, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, ReservedMemory,
-    SourceAnswer, SourceError, WaiterCount,
+    self, Admission, LatestDeadline, LoadError, LoadManyRequest, LoadRequest, LoadResult, Loader,
+    LoaderStatus, ReservedMemory, SourceAnswer, SourceError, WaiterCount,
 };
 use groupcache_group::metadata::Metadata;
 use groupcache_group::trace::{self, KeyValue, Span, SpanKind};
@@ -41,9 +41,7 @@ use crate::loaders::pause::Pause;
 use crate::loaders::permits::Permits;
 use crate::loaders::queue::{LoadQueue, Rejection};
 use crate::loaders::retry::{RetryBudget, backoff};
-use crate::loaders::source::{
-    KeyResults, PlainLoader, Source, load_many_without_metadata, load_without_metadata,
-};
+use crate::loaders::source::{KeyResults, PlainLoader, Source};
 use crate::loaders::stopwatch::Stopwatch;
 use crate::loaders::verdict::{Cause, Verdict};
 
@@ -506,59 +504,27 @@ impl Loader for Guard {
         self.source.name()
     }
 
-    fn capacity(&self) -> usize {
-        if self.is_paused() || matches!(self.health(), Health::Fails(..)) { 0 } else { self.permits.limit() }
+    fn status(&self) -> LoaderStatus {
+        let fails = self.is_paused() || matches!(self.health(), Health::Fails(..));
+        let capacity = if fails { 0 } else { self.permits.limit() };
+        LoaderStatus { max_keys: self.source.max_keys(), capacity, has_late_feed: false }
     }
 
-    fn admit<'a>(&'a self, request: &'a LoadRequest) -> BoxFuture<'a, Result<Admission, LoadError>> {
-        Box::pin(async { self.enqueue(&request.key, &|| request.deadline, &|| 1).await })
-    }
-
-    fn admit_by_deadline<'a>(
+    fn admit<'a>(
         &'a self,
-        request: &'a LoadRequest,
-        deadline: LatestDeadline<'a>,
-    ) -> BoxFuture<'a, Result<Admission, LoadError>> {
-        self.admit_by_demand(request, deadline, &|| 1)
-    }
-
-    fn admit_by_demand<'a>(
-        &'a self,
-        request: &'a LoadRequest,
+        key: &'a Key,
         deadline: LatestDeadline<'a>,
         waiters: WaiterCount<'a>,
     ) -> BoxFuture<'a, Result<Admission, LoadError>> {
-        Box::pin(self.enqueue(&request.key, deadline, waiters))
+        Box::pin(self.enqueue(key, deadline, waiters))
     }
 
-    fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, LoadError>> {
-        load_without_metadata(self, request)
-    }
-
-    fn load_with_metadata(
-        &self,
-        request: LoadRequest,
-        cached: Metadata,
-    ) -> BoxFuture<'_, Result<SourceAnswer, SourceError>> {
+    fn load(&self, request: LoadRequest, cached: Metadata) -> BoxFuture<'_, LoadResult> {
         Box::pin(self.load_one(request, cached).err_into())
     }
 
-    fn max_keys(&self) -> usize {
-        self.source.max_keys()
-    }
-
-    fn load_many(
-        &self,
-        request: LoadManyRequest,
-    ) -> BoxFuture<'_, Result<Vec<Result<Loaded, LoadError>>, LoadError>> {
-        load_many_without_metadata(self, request)
-    }
-
-    fn load_many_with_metadata(
-        &self,
-        request: LoadManyRequest,
-    ) -> BoxFuture<'_, Result<Vec<Result<SourceAnswer, SourceError>>, SourceError>> {
-        Box::pin(async move {
+    fn load_many(&self, request: LoadManyRequest) -> loader::KeyResults<'_> {
+        loader::all_at_once(self.name(), request.keys.len(), async move {
             let results = self.load_batch(request).await?;
             Ok(results.into_iter().map(|result| result.map_err(SourceError::from)).collect())
         })

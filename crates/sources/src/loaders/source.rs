@@ -1,9 +1,7 @@
 //! The trait for loaders inside a guard. Unlike the group's `Loader`, it gives each failure a verdict.
 
 use futures::future::BoxFuture;
-use groupcache_group::loader::{
-    LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer, SourceError,
-};
+use groupcache_group::loader::{LoadManyRequest, LoadRequest, Loader, SourceAnswer};
 use groupcache_group::metadata::Metadata;
 use groupcache_group::value::Key;
 use groupcache_proto::inspect::LastRequest;
@@ -19,7 +17,7 @@ pub(crate) trait Source: Send + Sync + 'static {
     /// The loader's name, for errors and metrics.
     fn name(&self) -> &str;
 
-    /// Loads one key. See [`Loader::load_with_metadata`] for `cached`. A source that balances its loads gets the
+    /// Loads one key. See [`Loader::load`] for `cached`. A source that balances its loads gets the
     /// address from `route`.
     fn load<'a>(
         &'a self,
@@ -57,7 +55,7 @@ pub(crate) trait Source: Send + Sync + 'static {
     }
 }
 
-/// Adapts a `Loader`. The verdict follows from the code of a failure.
+/// Adapts a `Loader`, without its batches. The verdict follows from the code of a failure.
 pub(crate) struct PlainLoader(pub(crate) Box<dyn Loader>);
 
 impl Source for PlainLoader {
@@ -71,44 +69,6 @@ impl Source for PlainLoader {
         cached: Metadata,
         _: &'a Route<'a>,
     ) -> BoxFuture<'a, Result<SourceAnswer, Failure>> {
-        Box::pin(async move { Ok(self.0.load_with_metadata(request, cached).await?) })
+        Box::pin(async move { Ok(self.0.load(request, cached).await?) })
     }
-
-    fn max_keys(&self) -> usize {
-        self.0.max_keys()
-    }
-
-    fn load_many<'a>(
-        &'a self,
-        request: LoadManyRequest,
-        _: &'a Route<'a>,
-    ) -> BoxFuture<'a, Result<KeyResults, Failure>> {
-        Box::pin(async move {
-            let answers = self.0.load_many_with_metadata(request).await?;
-            Ok(answers.into_iter().map(|answer| answer.map_err(Failure::from)).collect())
-        })
-    }
-}
-
-/// [`Loader::load`] for a loader that implements [`Loader::load_with_metadata`].
-pub(crate) fn load_without_metadata(
-    loader: &dyn Loader,
-    request: LoadRequest,
-) -> BoxFuture<'_, Result<Loaded, LoadError>> {
-    Box::pin(async move { without_metadata(loader.load_with_metadata(request, Metadata::NONE).await) })
-}
-
-/// [`Loader::load_many`] for a loader that implements [`Loader::load_many_with_metadata`].
-pub(crate) fn load_many_without_metadata(
-    loader: &dyn Loader,
-    request: LoadManyRequest,
-) -> BoxFuture<'_, Result<Vec<Result<Loaded, LoadError>>, LoadError>> {
-    Box::pin(async move {
-        let results = loader.load_many_with_metadata(request).await.map_err(|failed| failed.error)?;
-        Ok(results.into_iter().map(without_metadata).collect())
-    })
-}
-
-fn without_metadata(result: Result<SourceAnswer, SourceError>) -> Result<Loaded, LoadError> {
-    result.map_err(|failed| failed.error)?.into_loaded()
 }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::loaders::guard::tests::admit;
 use bytes::Bytes;
 use futures::stream;
 use groupcache_group::loader::{LoadRequest, Loader, SourceAnswer, SourceError};
@@ -178,6 +179,6 @@ pub(crate) fn loader_with(
 pub(crate) async fn get(guard: &Guard, key: impl ToString) -> Result<SourceAnswer, SourceError> {
     let key = Key::new(key.to_string(), 100).unwrap();
     let request = LoadRequest { group: "users".into(), key, deadline: Instant::now() + PATIENT };
-    let _permit = guard.admit(&request).await?;
-    guard.load_with_metadata(request, Metadata::NONE).await
+    let _permit = admit(guard, &request).await?;
+    guard.load(request, Metadata::NONE).await
 }

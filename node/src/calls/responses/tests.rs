@@ -19,7 +19,7 @@ fn every_status_fits_into_the_headers_that_clients_accept() {
         let failed = GetError::Load(LoadError::Failed { code: 2, message: text.as_str().into() });
         let overloaded =
             LoadError::Overloaded { message: text.as_str().into(), retry_after: Duration::from_millis(1) };
-        let mut moved = ServeError::from(failed.clone());
+        let mut moved = GetFailure::from(failed.clone());
         moved.status.is_about_key = true;
         moved.status.http_status = Some(301);
         moved.status.location = Some("l".repeat(SourceStatus::MAX_LOCATION_BYTES).into());
@@ -80,7 +80,7 @@ fn http_callers_get_the_status_of_the_source_unless_it_would_mislead_them() {
         (false, Some(429), Code::ResourceExhausted, pause, 429),
         (false, None, Code::Unavailable, pause, 503),
     ] {
-        let mut failed = ServeError::from(LoadError::Failed { code: code.into(), message: "why".into() });
+        let mut failed = GetFailure::from(LoadError::Failed { code: code.into(), message: "why".into() });
         failed.status.is_about_key = is_about_key;
         failed.status.http_status = http_status;
         failed.status.retry_after = wait;

@@ -1,7 +1,7 @@
 //! Answers the leading keys of a GetMany from the cache.
 
 use bytes::Bytes;
-use groupcache_group::group::Served;
+use groupcache_group::group::Answer;
 use groupcache_member::cluster::MAX_KEYS;
 use groupcache_ports::outgoing::{SMALL_BYTES, SendPermit};
 use groupcache_proto::cache::{self as wire, key_result};
@@ -28,7 +28,7 @@ impl CachedAnswers {
         keys: &[Bytes],
         packs: bool,
         now: Instant,
-        mut see: impl FnMut(Served),
+        mut see: impl FnMut(Answer),
     ) -> Self {
         let mut cached = CachedAnswers::default();
         if keys.len() > MAX_KEYS {

@@ -8,7 +8,7 @@ use std::task::Context;
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::group::Served;
+use groupcache_cluster::answer;
 use groupcache_ports::outgoing::{SMALL_BYTES, UnsentResponses};
 use groupcache_proto::cache as wire;
 use groupcache_proto::cache::batch_answer::Answer;
@@ -123,7 +123,7 @@ impl OpenCalls {
     fn send_hit(
         &self,
         id: u64,
-        answer: &Served,
+        answer: &answer::Answer,
         options: &CallOptions,
         now: Instant,
         output: &mut Output,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_group::caller::{self, CallerLoader, GetterCall};
-use groupcache_group::group::{AbandonedLoads, Served};
+use groupcache_group::group::{AbandonedLoads, Answer};
 use groupcache_group::trace::Headers;
 use groupcache_ports::deadlines::{MAX_DEADLINE, Timing};
 use groupcache_proto::cache as wire;
@@ -50,7 +50,7 @@ impl CallOptions {
                 "the group {name} is a key-value group, which runs no getters: {advice}"
             )));
         }
-        let loader = if wanted.has_getter { caller::loader_of(group) } else { None };
+        let loader = if wanted.has_getter { group.caller_loader() } else { None };
         if loader.is_some() {
             calls.allow(Verb::Set, name)?;
         }
@@ -67,7 +67,7 @@ impl CallOptions {
     pub(super) fn deadline(&self, timeout: Option<Duration>) -> Instant {
         let mut limit = MAX_DEADLINE;
         if self.loader.is_some() {
-            limit = limit.max(caller::time_for_load(&self.target.group));
+            limit = limit.max(caller::time_for_load(&self.target.group.settings()));
         }
         Timing::now(timeout).deadline_within(limit)
     }
@@ -81,7 +81,7 @@ impl CallOptions {
     }
 
     /// Lends the answer for the key at `index` of a call, if that is wanted and possible.
-    pub(super) fn lend(&self, key: &[u8], answer: &Served, call: u64, index: usize) {
+    pub(super) fn lend(&self, key: &[u8], answer: &Answer, call: u64, index: usize) {
         if let Some(lease) = &self.lease {
             lease.lend(&self.target.group, &self.target.name, key, answer, call, index);
         }

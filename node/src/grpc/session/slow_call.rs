@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use groupcache_group::caller::{Getter, Offer};
-use groupcache_group::group::Served;
+use groupcache_group::group::Answer;
 use groupcache_group::value::Key;
 use groupcache_member::configuration::MAX_KEY_BYTES;
 use groupcache_ports::outgoing::UnsentResponses;
@@ -129,7 +129,7 @@ impl SlowCall {
     }
 
     /// Lends an answer. A caller with a getter trusts "not found", so it gets an error if nobody has loaded the key.
-    fn accept(&self, key: &[u8], index: usize, answer: Served) -> Result<Served, CallError> {
+    fn accept(&self, key: &[u8], index: usize, answer: Answer) -> Result<Answer, CallError> {
         if answer.lacks_getter && self.getter.is_some() {
             return Err(CallError::NotCached);
         }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use groupcache_group::group::Update;
-use groupcache_group::primary::Interpreter;
 use groupcache_group::value::{Entry, Key};
+use groupcache_key_value::program::Interpreter;
 use groupcache_ports::outgoing::UnsentResponses;
 use tokio::time::Instant;
 

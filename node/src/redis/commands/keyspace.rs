@@ -56,9 +56,7 @@ async fn count(call: Call) -> CallResult {
 /// listing their keys.
 async fn count_keys(group: &Arc<Group>) -> Result<u64, CallError> {
     let estimate = group.count_entries().await;
-    if estimate > MAX_COUNTED || !group.is_key_value() {
-        return Ok(estimate);
-    }
+    let Some(group) = group.key_value().filter(|_| estimate <= MAX_COUNTED) else { return Ok(estimate) };
     let keys = group.keys(0, MAX_KEYS, vec![Bytes::new()], |_| true).await.ok_or(GetError::NotReady)?;
     Ok(keys.len() as u64)
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::Either;
-use groupcache_group::primary::Program;
+use groupcache_key_value::program::Program;
 use groupcache_lua::{Abort, Limits, Value};
 
 use crate::redis::atomic;

@@ -3,8 +3,6 @@
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use groupcache_group::group::Eviction;
-use groupcache_group::health;
 
 use crate::calls::CallerCalls;
 use crate::redis::RedisServer;
@@ -89,7 +87,8 @@ fn memory(server: &RedisServer, calls: CallerCalls<'_>) -> Vec<String> {
     let groups = calls.readable_groups();
     let used = groups.iter().map(|group| group.sizes()).map(|sizes| sizes.main_bytes + sizes.hot_bytes).sum();
     let most = groups.iter().map(|group| group.settings().max_bytes).sum();
-    let forbidding = health::of(&groups).iter().filter(|group| group.eviction == Eviction::Forbidden).count();
+    let forbidding =
+        groups.iter().filter_map(|group| group.key_value()).filter(|group| group.forbids_eviction()).count();
     // The closest policy of Redis: unless all groups forbid it, any key may be evicted.
     let policy = if forbidding > 0 && forbidding == groups.len() { "noeviction" } else { "allkeys-lru" };
     let human = |bytes: u64| format!("{:.2}M", bytes as f64 / f64::from(1 << 20));

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::future::Either;
 use groupcache_group::group::Update;
-use groupcache_group::primary::{Decided, Program};
 use groupcache_group::value::Entry;
+use groupcache_key_value::program::{Decided, Program};
 
 use crate::calls::CallError;
 use crate::calls::writes::{self, Writer};

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use groupcache_group::group::{Expiry, Update};
 use groupcache_group::operation::{Action, AddError, Condition, value_of};
-use groupcache_group::primary::{Former, Returning};
 use groupcache_group::value::Entry;
+use groupcache_key_value::results::{Former, Returning};
 
 use crate::access::rules::Verb;
 use crate::calls::CallError;

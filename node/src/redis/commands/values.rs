@@ -7,16 +7,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::Either;
 use futures::stream::{self, StreamExt, TryStreamExt};
-use groupcache_group::group::{Expiry, Served, Update};
+use groupcache_cluster::new_value::NewValue;
+use groupcache_group::group::{Answer, Expiry, Update};
 use groupcache_group::operation::{Condition, value_of};
 use groupcache_group::value::Outcome;
 use groupcache_member::cluster::MAX_KEYS;
 use groupcache_ports::outgoing::{SMALL_BYTES, SendPermit};
 
 use crate::access::rules::Verb;
+use crate::calls::CallError;
 use crate::calls::reads::{Read, Reader};
 use crate::calls::writes::Writer;
-use crate::calls::{CallError, NewValue};
 use crate::redis::call::{Call, CallResult, CommandResult, Running, later, new_deadline};
 use crate::redis::commands::expiry::{ExpiryFormat, parse_integer};
 use crate::redis::commands::updates::{after_failed_set, set_if};
@@ -79,7 +80,7 @@ async fn get_watched(call: Call) -> CallResult {
 }
 
 /// The result of a GET. Without a permit, a large value needs memory until it is sent.
-fn value_result(call: &Call, group: &str, answer: Served, permit: Option<SendPermit>) -> CallResult {
+fn value_result(call: &Call, group: &str, answer: Answer, permit: Option<SendPermit>) -> CallResult {
     let bytes = if permit.is_some() { 0 } else { answer.entry.value_bytes() };
     let buffers = call.buffers_for(group, bytes)?;
     let copies = call.copies([(&call.words[1], &answer)]);
@@ -98,7 +99,7 @@ async fn get_many(call: Call) -> CallResult {
     Ok(CommandResult { bytes, buffers, copies, ..reply.into() })
 }
 
-fn keep_all(all: &mut Vec<Served>, _: &[Bytes], mut answers: Vec<Served>) {
+fn keep_all(all: &mut Vec<Answer>, _: &[Bytes], mut answers: Vec<Answer>) {
     if all.is_empty() {
         *all = answers;
     } else {
@@ -109,7 +110,7 @@ fn keep_all(all: &mut Vec<Served>, _: &[Bytes], mut answers: Vec<Served>) {
 /// An MGET that encodes each chunk of values as it arrives, so that small ones take little more than their own size.
 async fn get_in_chunks(call: &Call) -> CallResult {
     let keys = &call.words[1..];
-    let add = |(parts, copies): &mut (Vec<Bytes>, Vec<_>), names: &[Bytes], answers: Vec<Served>| {
+    let add = |(parts, copies): &mut (Vec<Bytes>, Vec<_>), names: &[Bytes], answers: Vec<Answer>| {
         copies.extend(call.copies(names.iter().zip(&answers)));
         let mut output = Output::default();
         if parts.is_empty() {
@@ -138,7 +139,7 @@ async fn get_range(call: Call) -> CallResult {
     Ok(CommandResult { bytes, buffers, copies, ..Reply::Bulk(part).into() })
 }
 
-fn value(answer: Served) -> Reply {
+fn value(answer: Answer) -> Reply {
     match answer.entry.outcome {
         Outcome::Value(value) => Reply::Bulk(value),
         Outcome::NotFound => Reply::Nil,

@@ -1,5 +1,6 @@
 //! Tests that each client gets every invalidation that affects it.
 
+use groupcache_cluster::loading::Loading;
 use groupcache_group::group::Settings;
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::Leases;
@@ -19,7 +20,7 @@ const WINDOW: Duration = Duration::from_secs(1);
 fn tracker(max_bytes: usize) -> (Sender<Arc<Purge>>, Arc<Tracker>) {
     let groups = Arc::new(Groups::new(Arc::new(NoPeers), Leases::standalone()));
     let loader = FnLoader::new("source", |_| async { Ok(Loaded::not_found()) });
-    groups.configure(vec![(Settings::new("g", 1 << 20), Arc::new(loader))]);
+    groups.configure(vec![(Settings::new("g", 1 << 20), Loading::ByLoader(Arc::new(loader)))]);
     let calls = Calls::new(Arc::clone(&groups), Incoming::new(1 << 20), Access::open());
     let database = Database::new(groups, DatabaseGroups::default());
     let purges = Sender::new(4);

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant as Wall};
 
 use anyhow::{Context, ensure};
 use futures::future::try_join_all;
+use groupcache_cluster::loading::Loading;
 use groupcache_control::configuration::to_wire;
 use groupcache_group::group::{Group, Origin, Settings, Source};
 use groupcache_group::value::{Key, Outcome};
@@ -164,7 +165,13 @@ async fn start(at: usize, members: &[SocketAddr], loader: &BenchLoader) -> anyho
     // cause many heartbeats: there 0 selects the default.
     let staleness_bound_ms = if members.len() < 3 { 1_000 } else { 0 };
     let configuration = Configuration { staleness_bound_ms, ..Configuration::default() };
-    start_with(at, members, configuration, Some(OwnGroups(Arc::new([(settings, loader.for_groups())])))).await
+    start_with(
+        at,
+        members,
+        configuration,
+        Some(OwnGroups(Arc::new([(settings, Loading::ByLoader(loader.for_groups()))]))),
+    )
+    .await
 }
 
 /// Starts a member with the groups of this configuration, or with its own.

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::ensure;
+use groupcache_cluster::loading::Loading;
 use groupcache_group::group::{Origin, Settings};
-use groupcache_group::loader::{FnLoader, LoadError, LoadRequest, Loaded, Loader};
+use groupcache_group::loader::{FnLoader, LoadError, LoadRequest, Loaded};
 use groupcache_group::value::Key;
 use groupcache_member::config as member;
 use groupcache_member::memory::{DEFAULT_GROUPS_PERCENT, Memory};
@@ -51,7 +52,7 @@ async fn start(cluster_address: SocketAddr, mib: u8) -> anyhow::Result<Node> {
     let groups = [large(mib), SMALL].map(|SizedValue { group, bytes }| {
         let load = move |_: LoadRequest| async move { Ok::<_, LoadError>(Loaded::value(vec![0; bytes])) };
         let settings = Settings { max_value_bytes: bytes, ..Settings::new(group, GROUP_BYTES) };
-        (settings, Arc::new(FnLoader::new("sized", load)) as Arc<dyn Loader>)
+        (settings, Loading::ByLoader(Arc::new(FnLoader::new("sized", load))))
     });
     let local = Config::local("node");
     let configuration = Configuration { staleness_bound_ms: 2_000, ..Configuration::default() };

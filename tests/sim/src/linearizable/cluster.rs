@@ -152,7 +152,10 @@ impl Cluster {
         let reason = |node: &Arc<Node>| match node.group()? {
             _ if node.version() != newest.version() => Some("the newest membership".to_owned()),
             _ if !node.groups.leases().serves_now() => Some("a lease".to_owned()),
-            group => group.waiting_for().or_else(|| group.is_taking_over().then(|| "a handoff".to_owned())),
+            group => {
+                let missing = group.key_value().and_then(|group| group.waiting_for());
+                missing.or(group.is_taking_over().then_some("a handoff")).map(str::to_owned)
+            }
         };
         let waits = |node: &usize| Some(format!("n{node} waits for {}", self.inspect(*node, reason)??));
         self.slots.keys().find_map(waits)

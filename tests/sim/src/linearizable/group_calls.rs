@@ -4,10 +4,13 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use groupcache_cluster::new_value::NewValue;
 use groupcache_group::group::{Expiry, Group, Origin, RemoveError, SetError, UpdateError};
 use groupcache_group::operation::{Action, Condition, ETag, Effect, Operation, parse_number, value_of};
 use groupcache_group::value::Key;
 use groupcache_history::operation::{Call, Reply, Value};
+use groupcache_key_value::program::Decided;
+use groupcache_key_value::results::{Applied, Former, Returning};
 use groupcache_ring::hash::xxh64;
 use tokio::time::Instant;
 
@@ -85,7 +88,7 @@ pub(super) async fn run(
             Reply::Value(value_of(Some(&answer.entry)).map(decode))
         }
         Call::Set(value, ttl) => {
-            group.set(key, encode(value), ttl, None, deadline).await.map(|()| Reply::Done)?
+            group.set(key, NewValue { ttl, ..encode(value).into() }, deadline).await.map(|()| Reply::Done)?
         }
         Call::SetIfAbsent(value, ttl) => {
             Reply::Flag(apply(store(value, ttl).only_if([Condition::Missing])).await?.conditions_hold)
@@ -103,10 +106,10 @@ pub(super) async fn run(
         Call::Expire(ttl) => {
             Reply::Flag(apply(Action::Expire(Some(ttl)).only_if([Condition::Present])).await?.conditions_hold)
         }
-        Call::Delete => group.remove(vec![key], None, deadline).await.map(|()| Reply::Done)?,
-        Call::DeleteAndCount => Reply::Flag(group.remove_and_count(vec![key], deadline).await? == 1),
+        Call::Delete => group.remove(vec![key], None, deadline).await.map(|_| Reply::Done)?,
+        Call::DeleteAndCount => Reply::Flag(group.remove(vec![key], None, deadline).await?.existed == 1),
         Call::GetAndDelete => Reply::Value(apply(Action::Remove.into()).await?.former.as_ref().map(decode)),
-        Call::Flush => group.flush(deadline).await.map(|()| Reply::Done)?,
+        Call::Flush => group.flush(None, deadline).await.map(|()| Reply::Done)?,
     })
 }
 
@@ -117,8 +120,14 @@ async fn apply(
     operation: Operation,
     deadline: Instant,
 ) -> Result<Effect, CallError> {
+    let group = group.for_updates()?;
     if group.stats().sets.is_multiple_of(2) {
-        return group.apply(key, operation, None, deadline).await?.map_err(CallError::other);
+        let applied = group.apply(&key, operation, None, Returning::Value, deadline.into()).await?;
+        let Applied { conditions_hold, former, sum } = applied.map_err(CallError::other)?;
+        return Ok(Effect { conditions_hold, former: former.and_then(Former::into_value), sum });
     }
-    group.update(key, |present| operation.decide(present), deadline).await?.map_err(CallError::other)
+    match group.update(&key, None, |present| operation.decide(present), deadline).await? {
+        Decided::Here(effect) => effect.map_err(CallError::other),
+        Decided::AtPrimary(_) => unreachable!("there is no program"),
+    }
 }

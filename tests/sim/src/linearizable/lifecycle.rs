@@ -42,7 +42,9 @@ async fn hand_off(node: &Node, drains: bool) {
         view.my_state() == Some(State::Active) || !view.snapshot().previous_memberships().is_empty()
     };
     let _ = node.groups.subscribe().wait_for(|_| !drains || !node.groups.view().is_some_and(is_needed)).await;
-    if let Some(group) = node.group() {
+    if let Some(group) = node.group()
+        && let Some(group) = group.key_value()
+    {
         group.wait_until_handed_over().await;
     }
 }

@@ -24,7 +24,7 @@ pub(super) fn store_large_values(cluster: &Cluster) {
             let Some(group) = node.group() else { return };
             let deadline = Instant::now() + Duration::from_millis(TIMEOUT);
             // A fault may fail a few, and nothing reads them.
-            let _ = group.set(key, value, None, None, deadline).await;
+            let _ = group.set(key, value, deadline).await;
         });
     }
 }

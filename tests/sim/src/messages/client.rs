@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_cluster::new_value::NewValue;
 use groupcache_group::group::{self, GetError, Group, Origin};
 use groupcache_group::loader::Loaded;
 use groupcache_group::selector::Selector;
@@ -50,7 +51,7 @@ impl Client for EmbeddedClient {
                 BATCH_KEYS.scope(keys.clone(), answers).await
             }
         };
-        answers.into_iter().map(|answer| self.result(answer)).collect()
+        answers.into_iter().map(|answer| self.result(answer.map_err(|failure| failure.error))).collect()
     }
 
     async fn remove(&self, keys: Vec<Key>, deadline: Instant) -> Result<(), Failure> {
@@ -64,7 +65,7 @@ impl Client for EmbeddedClient {
     async fn set(&self, key: Key, value: Bytes, deadline: Instant) -> Result<(), Failure> {
         let metadata = tags::metadata(&self.node.shared.plan, self.node.shared.key_index(&key));
         self.group
-            .set_with_metadata(key, value, metadata, None, None, deadline)
+            .set(key, NewValue { metadata, ..value.into() }, deadline)
             .await
             .map_err(|error| failure(&error))
     }
@@ -82,11 +83,12 @@ impl Client for EmbeddedClient {
             drop(guard);
             Ok(Loaded::value(value))
         };
-        self.result(Box::pin(self.group.get_or_fill(key, load, deadline)).await)
+        let group = self.group.key_value().expect("only key-value groups are filled");
+        self.result(Box::pin(group.get_or_fill(&key, load, deadline)).await)
     }
 
     async fn flush(&self, deadline: Instant) -> Result<(), Failure> {
-        self.group.flush(deadline).await.map(drop).map_err(|error| failure(&error))
+        self.group.flush(None, deadline).await.map(drop).map_err(|error| failure(&error))
     }
 }
 

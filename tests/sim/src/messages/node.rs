@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_cluster::loading::Loading;
 use groupcache_group::clock::Clock;
-use groupcache_group::group::{Group, Policies};
+use groupcache_group::group::{Group, Settings};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::{Leases, heartbeats};
-use groupcache_group::loader::{Loader, NoLoader};
 use groupcache_group::view::View;
 use groupcache_ring::{Snapshot, Version};
 use parking_lot::Mutex;
@@ -70,16 +70,14 @@ impl Node {
             MessagePeers::new(shared.clone(), delivery.clone(), me, clock.clone(), announcements.clone());
         let outgoing = peers.outgoing();
         let groups = Arc::new(Groups::new(Arc::new(peers), leases));
-        let loader: Arc<dyn Loader> = if shared.plan.is_key_value {
-            Arc::new(NoLoader)
+        let loading = if shared.plan.is_key_value {
+            Loading::None
         } else {
-            Arc::new(SourceLoader::new(shared.clone(), me))
+            Loading::ByLoader(Arc::new(SourceLoader::new(shared.clone(), me)))
         };
-        groups.configure(vec![(shared.plan.settings(), loader)]);
-        if let Some(full) = shared.plan.full {
-            groups.set_policies([(GROUP, Policies::default().with_eviction(full.eviction))]);
-        }
-        crate::direct::enable(shared, &groups, me);
+        let eviction = shared.plan.full.map(|full| full.eviction).unwrap_or_default();
+        groups.configure(vec![(Settings { eviction, ..shared.plan.settings() }, loading.clone())]);
+        crate::direct::enable(shared, &groups, Arc::new(loading.into()), me);
         crate::compression::enable(shared, &groups, me);
         let serving = Mutex::default();
         let shared = shared.clone();

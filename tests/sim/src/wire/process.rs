@@ -3,12 +3,10 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use groupcache_group::caller::CallerLoader;
+use groupcache_cluster::loading::Loading;
 use groupcache_group::clock::Clock;
-use groupcache_group::group::{NearCache, Policies};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::{Leases, heartbeats, predecessor};
-use groupcache_group::loader::{Loader, NoLoader};
 use groupcache_group::peer::Peers;
 use groupcache_member::cluster;
 use groupcache_member::cluster::control::Control;
@@ -94,12 +92,12 @@ pub async fn run(shared: Arc<Shared>, host: Arc<Mutex<WireHost>>) -> turmoil::Re
     let leases = Leases::new(clock);
     let groups = Arc::new(Groups::new(Arc::clone(&peers) as Arc<dyn Peers>, leases));
     if shared.plan.near.is_some() {
-        groups.set_policies([(GROUP, Policies::default().with_near_cache(NearCache::Leased))]);
         groups.lender().set_budget(BYTES);
     }
-    crate::direct::enable(&shared, &groups, pod.slot);
+    let loading = Arc::new(OnceLock::new());
+    crate::direct::enable(&shared, &groups, Arc::clone(&loading), pod.slot);
     crate::compression::enable(&shared, &groups, pod.slot);
-    let install = install(&groups, &peers, &shared, pod.slot);
+    let install = install(&groups, &peers, &shared, loading, pod.slot);
     let address = format!("{}:{CLUSTER_PORT}", me.name);
     let membership = Arc::new(Membership::new(me, BYTES, metrics.snapshots.clone(), install));
     // It is never asked for groups: `install` has the simulated source.
@@ -154,28 +152,33 @@ fn limits(port: &'static str) -> Limits {
 }
 
 /// Installs a snapshot as the real node does, but with the simulated source instead of its loaders.
-fn install(groups: &Arc<Groups>, peers: &Arc<PeerClient>, shared: &Arc<Shared>, slot: usize) -> Install {
+fn install(
+    groups: &Arc<Groups>,
+    peers: &Arc<PeerClient>,
+    shared: &Arc<Shared>,
+    loading: Arc<OnceLock<Loading>>,
+    slot: usize,
+) -> Install {
     let groups = Arc::clone(groups);
     let peers = Arc::clone(peers);
     let loads = LoadMetrics::default();
     let shared = Arc::clone(shared);
-    let loader: OnceLock<Arc<dyn Loader>> = OnceLock::new();
     Box::new(move |checked, view| {
         groups.leases().set_bounds(checked.staleness_bound, checked.longest_bound);
         let configured = checked.groups.into_iter().filter_map(|(group, settings)| {
             let settings = settings?;
             let make = || {
                 if shared.plan.has_getters() {
-                    return Arc::new(CallerLoader::default()) as Arc<dyn Loader>;
+                    return Loading::by_callers(Arc::default());
                 }
                 let source = Box::new(SourceLoader::new(Arc::clone(&shared), slot));
-                Arc::new(Guard::new(source, &group.name, &settings, &loads)) as Arc<dyn Loader>
+                Loading::ByLoader(Arc::new(Guard::new(source, &group.name, &settings, &loads)))
             };
-            let loader = Arc::clone(loader.get_or_init(make));
-            Some((group, loader))
+            let loading = loading.get_or_init(make).clone();
+            Some((crate::direct::scheduled(&shared, slot, group), loading))
         });
         if shared.plan.is_key_value {
-            groups.configure(vec![(shared.plan.settings(), Arc::new(NoLoader))]);
+            groups.configure(vec![(shared.plan.settings(), Loading::None)]);
         } else {
             groups.configure(configured.collect());
         }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
+use groupcache_cluster::loading::Loading;
 use groupcache_group::clock::Clock;
 use groupcache_group::group::{Group, Origin, RemoveError, Settings};
 use groupcache_group::groups::Groups;
@@ -82,7 +83,7 @@ impl Network {
             let value = Bytes::from(shared.version.load(Ordering::SeqCst).to_string());
             async { Ok(Loaded::value(value)) }
         });
-        groups.configure(vec![(Settings::new(GROUP, 1 << 20), Arc::new(loader))]);
+        groups.configure(vec![(Settings::new(GROUP, 1 << 20), Loading::ByLoader(Arc::new(loader)))]);
         let view = Arc::new(View::new(node.to_string(), Arc::new(snapshot(list))));
         groups.adopt(Arc::clone(&view));
 

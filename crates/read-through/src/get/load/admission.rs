@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use groupcache_cluster::expiry::after;
-use groupcache_cluster::loader::{Admission, LoadError, LoadRequest, Loader};
+use groupcache_cluster::loader::{Admission, LoadError, Loader};
 use tokio::time::{Instant, timeout_at};
 
 use crate::cache::LocalCache;
@@ -20,15 +19,14 @@ pub(super) async fn admit(
         miss.flight.wait_for_predecessor().await;
     }
     let latest = || latest_deadline(misses);
-    let deadline = latest().max(after(Instant::now(), load_timeout));
-    let request = LoadRequest { group: cache.name.clone(), key: misses[0].request.key.clone(), deadline };
+    let key = &misses[0].request.key;
     let waiters = || misses.iter().map(|miss| miss.flight.waiters()).max().unwrap_or_default();
     let Some(limit) = wait_limit(cache, misses) else {
-        return loader.admit_by_demand(&request, &latest, &waiters).await;
+        return loader.admit(key, &latest, &waiters).await;
     };
     // The later calls of a batch have waited for the earlier ones. A hanging source would admit each in turn.
     if Instant::now() < limit
-        && let Ok(admission) = timeout_at(limit, loader.admit_by_demand(&request, &latest, &waiters)).await
+        && let Ok(admission) = timeout_at(limit, loader.admit(key, &latest, &waiters)).await
     {
         return admission;
     }

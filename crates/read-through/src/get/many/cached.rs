@@ -5,7 +5,7 @@
 //! the same rules as after a flight.
 
 use futures::StreamExt;
-use groupcache_cluster::answer::{Origin, Served};
+use groupcache_cluster::answer::{Answer, Origin};
 use groupcache_cluster::concurrent::Concurrent;
 use groupcache_cluster::peer::{FetchCachedRequest, PeerError};
 use groupcache_memory::working_memory::Purpose;
@@ -147,7 +147,7 @@ fn accept(
     batch: &mut BatchResults<'_>,
     peer: &Member,
     asked: &[AskedKey],
-    answers: Vec<Option<Served>>,
+    answers: Vec<Option<Answer>>,
     context: &FetchContext,
 ) {
     let now = gets.cache.leases.clock().now();

@@ -173,7 +173,7 @@ async fn reserve(
     deadline: Instant,
 ) -> Option<Reservation> {
     let cache = &gets.cache;
-    let calls = keys.len().div_ceil(cache.state.load().loader.max_keys().max(1)).min(CONCURRENT_CALLS);
+    let calls = keys.len().div_ceil(cache.state.load().loader.status().max_keys.max(1)).min(CONCURRENT_CALLS);
     let bytes = (held + keys.len() * FLIGHT_BYTES + calls * LOADER_CALL_BYTES) as u64;
     let budget = gets.batch_budget(origin);
     let group = GroupId::of(&cache.name);

@@ -7,7 +7,7 @@ use groupcache_cluster::answer::Origin;
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::loader::{FnLoader, Loaded};
 use groupcache_cluster::peer::{NoPeers, PurgeTarget};
-use groupcache_cluster::settings::{Policies, Settings};
+use groupcache_cluster::settings::Settings;
 use groupcache_cluster::view::View;
 use groupcache_memory::account::MemoryAccount;
 use groupcache_store::scale::Scale;
@@ -17,6 +17,7 @@ use tokio::time::advance;
 use self::Step::*;
 use super::*;
 use crate::cache::Asked;
+use crate::get::getters::Getters;
 use crate::invalidation::purge::{purge, store};
 use crate::lending::lender::Lender;
 use crate::state::CacheKind;
@@ -47,18 +48,24 @@ struct World {
     cache: Arc<LocalCache>,
     client: Borrower,
     key: Key,
-    answer: Option<Served>,
+    answer: Option<Answer>,
     set_generation: u64,
 }
 
 impl World {
     async fn after(steps: &[Step]) -> Self {
         let ttl = Some(Duration::from_secs(TTL_SECONDS));
-        let settings = Settings { ttl, aliases: vec!["alias".into()], ..Settings::new("g", 1 << 20) };
+        let settings = Settings {
+            ttl,
+            near_cache: NearCache::Leased,
+            aliases: vec!["alias".into()],
+            ..Settings::new("g", 1 << 20)
+        };
         let loader = Arc::new(FnLoader::new("none", |_| async { Ok(Loaded::not_found()) }));
         let cache = LocalCache::new(
             settings,
             loader,
+            Getters::new(None),
             Arc::new(NoPeers),
             Leases::standalone(),
             Scale::FULL,
@@ -67,7 +74,6 @@ impl World {
         cache.adopt(Arc::new(View::alone("a").unwrap()), || ());
         let lender = Lender::new(cache.leases.clone());
         cache.loans.set_lender(lender.clone());
-        cache.set_policies(Policies::default().with_near_cache(NearCache::Leased));
         let key = Key::new("k", 1).unwrap();
         let mut world = World { cache, client: Borrower::new(lender), key, answer: None, set_generation: 0 };
         for step in steps {
@@ -96,7 +102,11 @@ impl World {
                 let item = cache.new_entry(key, value.into(), None, None).into();
                 assert!(store(cache, key, &item, self.set_generation, false).unwrap());
             }
-            StopLending => cache.set_policies(Policies::default()),
+            StopLending => {
+                let settings =
+                    Settings { near_cache: NearCache::Unleased, ..Settings::clone(&cache.settings()) };
+                cache.configure(settings, cache.state.load_full().loader.clone(), Getters::new(None));
+            }
             Wait(seconds) => advance(Duration::from_secs(seconds)).await,
         }
     }

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use crate::loaders::guard::tests::load_many;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures::future::join_all;
@@ -169,12 +170,12 @@ async fn load_forty(failure: Option<Reply>, fails: fn(&[Bytes]) -> bool) -> (Vec
         loader(Grpc, &[server.await], &LoaderSettings { timeout: Duration::from_secs(3), ..patient() });
     let batch = |count| {
         let keys = (0..count).map(|key: usize| Key::new(key.to_string(), 10).unwrap()).collect();
-        guard.load_many(LoadManyRequest { group: "users".into(), keys, deadline: Instant::now() + PATIENT })
+        load_many(&guard, LoadManyRequest { group: "users".into(), keys, deadline: Instant::now() + PATIENT })
     };
     batch(2).await.unwrap();
     let results = batch(40).await.unwrap();
     assert_eq!(guard.circuit(), Circuit::Closed);
-    ((0..40).filter(|key| results[*key].is_err()).collect(), guard.max_keys())
+    ((0..40).filter(|key| results[*key].is_err()).collect(), guard.status().max_keys)
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures::future::join_all;
-use groupcache_group::loader::FnLoader;
+use groupcache_group::loader::{FnLoader, Loaded};
 use groupcache_group::value::Key;
 use groupcache_member::configuration::{BreakerSettings, LoaderKind};
 use groupcache_process::exposition;
@@ -56,12 +56,26 @@ pub(crate) fn new_key() -> Key {
     Key::new(NEXT.fetch_add(1, Ordering::Relaxed).to_string(), 10).unwrap()
 }
 
+pub(crate) async fn admit(guard: &Guard, request: &LoadRequest) -> Result<Admission, LoadError> {
+    guard.admit(&request.key, &|| request.deadline, &|| 1).await
+}
+
+pub(crate) async fn load_one(guard: &Guard, request: LoadRequest) -> Result<Loaded, LoadError> {
+    guard.load(request, Metadata::NONE).await.map_err(|failure| failure.error)?.into_loaded()
+}
+
+/// Unlike [`Loader::load_many`], it tells the failure of the whole call from those of its keys.
+pub(crate) async fn load_many(guard: &Guard, request: LoadManyRequest) -> Result<LoadResults, LoadError> {
+    let results = guard.load_batch(request).await.map_err(|failure| failure.error)?;
+    Ok(results.into_iter().map(|result| result.map_err(|failure| failure.error)?.into_loaded()).collect())
+}
+
 fn load(guard: &Arc<Guard>) -> tokio::task::JoinHandle<Result<Loaded, LoadError>> {
     let guard = Arc::clone(guard);
     tokio::spawn(async move {
         let request = LoadRequest { key: new_key(), ..request("k") };
-        let _permit = guard.admit(&request).await?;
-        guard.load(request).await
+        let _permit = admit(&guard, &request).await?;
+        load_one(&guard, request).await
     })
 }
 
@@ -122,18 +136,18 @@ async fn a_load_is_shed_immediately_if_the_queue_is_full() {
 async fn only_temporary_failures_are_retried() {
     let (guard, calls) = scripted(vec![down(), down(), Ok(Loaded::value("v"))], &settings(1, 1, 3));
     let start = Instant::now();
-    assert_eq!(guard.load(request("k")).await, Ok(Loaded::value("v")));
+    assert_eq!(load_one(&guard, request("k")).await, Ok(Loaded::value("v")));
     assert_eq!(calls.load(Ordering::Relaxed), 3);
     let elapsed = start.elapsed();
     assert!(elapsed >= Duration::from_millis(35) && elapsed <= Duration::from_millis(80), "{elapsed:?}");
 
     let (guard, calls) = scripted(vec![down()], &settings(1, 1, 3));
-    let error = guard.load(request("k")).await.unwrap_err();
+    let error = load_one(&guard, request("k")).await.unwrap_err();
     assert_eq!(error.to_string(), "loader script: it is down (after 3 attempts)");
     assert_eq!(calls.load(Ordering::Relaxed), 3);
 
     let (guard, calls) = scripted(vec![Err(failure("script", UNKNOWN, "no"))], &settings(1, 1, 3));
-    assert_eq!(guard.load(request("k")).await.unwrap_err().to_string(), "loader script: no");
+    assert_eq!(load_one(&guard, request("k")).await.unwrap_err().to_string(), "loader script: no");
     assert_eq!(calls.load(Ordering::Relaxed), 1);
 }
 
@@ -142,13 +156,11 @@ async fn no_retry_starts_if_it_could_not_end_in_time() {
     let (guard, calls) = scripted(vec![down()], &settings(1, 1, 5));
     let start = Instant::now();
     let deadline = start + Duration::from_millis(12);
-    assert!(guard.load(LoadRequest { deadline, ..request("k") }).await.is_err());
+    assert!(load_one(&guard, LoadRequest { deadline, ..request("k") }).await.is_err());
     assert_eq!((calls.load(Ordering::Relaxed), start.elapsed()), (1, Duration::ZERO));
     // A hanging attempt uses up the time of all.
-    let error = guard_around(FnLoader::new("slow", |_| std::future::pending()), &settings(1, 1, 5))
-        .load(request("k"))
-        .await
-        .unwrap_err();
+    let guard = guard_around(FnLoader::new("slow", |_| std::future::pending()), &settings(1, 1, 5));
+    let error = load_one(&guard, request("k")).await.unwrap_err();
     assert_eq!(error.to_string(), "loader slow: no answer within 1000 ms");
 }
 
@@ -159,7 +171,7 @@ async fn retries_add_at_most_a_fifth_to_the_calls_of_a_source_that_is_down() {
     settings.breaker.window = Duration::from_millis(10);
     let (guard, calls) = scripted(vec![down()], &settings);
     for _ in 0..1_000 {
-        assert!(guard.load(request("k")).await.is_err());
+        assert!(load_one(&guard, request("k")).await.is_err());
         tokio::time::advance(Duration::from_millis(2)).await;
     }
     let calls = calls.load(Ordering::Relaxed);
@@ -177,11 +189,11 @@ async fn the_loader_gets_an_earlier_deadline_and_no_call_without_time() {
     let guard = guard_around(inner, &settings(1, 1, 1));
     for left in [5_000, 1_000, 500, 50] {
         let deadline = Instant::now() + Duration::from_millis(left);
-        guard.load(LoadRequest { deadline, ..request("k") }).await.unwrap();
+        load_one(&guard, LoadRequest { deadline, ..request("k") }).await.unwrap();
     }
     assert_eq!(*deadlines.lock(), [990, 990, 490, 45].map(Duration::from_millis));
     let deadline = Instant::now() + Duration::from_micros(900);
-    let error = guard.load(LoadRequest { deadline, ..request("k") }).await.unwrap_err();
+    let error = load_one(&guard, LoadRequest { deadline, ..request("k") }).await.unwrap_err();
     assert_eq!(error, failure("deadlines", DEADLINE_EXCEEDED, "no time was left to call it"));
     assert_eq!(deadlines.lock().len(), 4);
 }
@@ -254,12 +266,17 @@ struct BatchLoader {
     most: Arc<AtomicUsize>,
 }
 
-impl Loader for BatchLoader {
+impl Source for BatchLoader {
     fn name(&self) -> &str {
         "several"
     }
 
-    fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, LoadError>> {
+    fn load<'a>(
+        &'a self,
+        request: LoadRequest,
+        _: Metadata,
+        _: &'a Route<'a>,
+    ) -> BoxFuture<'a, Result<SourceAnswer, Failure>> {
         Box::pin(async move {
             let running = 1 + self.running.fetch_add(1, Ordering::Relaxed);
             self.most.fetch_max(running, Ordering::Relaxed);
@@ -268,7 +285,7 @@ impl Loader for BatchLoader {
             if request.key.as_bytes() == b"hangs" {
                 return std::future::pending().await;
             }
-            Ok(Loaded::value(request.key.to_bytes()))
+            Ok(Loaded::value(request.key.to_bytes()).into())
         })
     }
 
@@ -276,8 +293,14 @@ impl Loader for BatchLoader {
         100
     }
 
-    fn load_many(&self, request: LoadManyRequest) -> BoxFuture<'_, Result<LoadResults, LoadError>> {
-        Box::pin(std::future::ready((self.many)(&request)))
+    fn load_many<'a>(
+        &'a self,
+        request: LoadManyRequest,
+        _: &'a Route<'a>,
+    ) -> BoxFuture<'a, Result<KeyResults, Failure>> {
+        Box::pin(
+            async move { Ok((self.many)(&request)?.into_iter().map(|result| Ok(result?.into())).collect()) },
+        )
     }
 }
 
@@ -287,7 +310,13 @@ fn batch_guard(
 ) -> (Arc<Guard>, Arc<AtomicUsize>) {
     let most = Arc::new(AtomicUsize::new(0));
     let inner = BatchLoader { many, running: Arc::default(), most: Arc::clone(&most) };
-    (guard_around(inner, &settings(max_in_flight, 1, 1)), most)
+    let guard = Guard::around(
+        Box::new(inner),
+        &Arc::from("g"),
+        &settings(max_in_flight, 1, 1),
+        &LoadMetrics::default(),
+    );
+    (Arc::new(guard), most)
 }
 
 fn keys(names: &[&str]) -> LoadManyRequest {
@@ -303,8 +332,8 @@ async fn without_a_call_for_several_keys_single_loads_respect_the_limits() {
     for (max_in_flight, expected) in [(1, 1), (4, 4), (100, UNTRIED_KEYS)] {
         let (guard, most) =
             batch_guard(max_in_flight, |_| Err(failure("several", UNIMPLEMENTED, "no such call")));
-        let _permit = guard.admit(&request("k")).await.unwrap();
-        let answers = guard.load_many(keys(&TWENTY)).await.unwrap();
+        let _permit = admit(&guard, &request("k")).await.unwrap();
+        let answers = load_many(&guard, keys(&TWENTY)).await.unwrap();
         let expected_answers: LoadResults = TWENTY.iter().map(|key| Ok(Loaded::value(*key))).collect();
         assert_eq!(answers, expected_answers);
         assert_eq!(most.load(Ordering::Relaxed), expected, "{max_in_flight} in flight");
@@ -314,9 +343,9 @@ async fn without_a_call_for_several_keys_single_loads_respect_the_limits() {
 #[tokio::test(start_paused = true)]
 async fn a_hanging_single_load_fails_alone() {
     let (guard, _) = batch_guard(4, |_| Err(failure("several", OUT_OF_RANGE, "too large")));
-    let _permit = guard.admit(&request("k")).await.unwrap();
+    let _permit = admit(&guard, &request("k")).await.unwrap();
     let start = Instant::now();
-    let answers = guard.load_many(keys(&["a", "hangs", "b"])).await.unwrap();
+    let answers = load_many(&guard, keys(&["a", "hangs", "b"])).await.unwrap();
     assert_eq!((answers[0].clone(), answers[2].clone()), (Ok(Loaded::value("a")), Ok(Loaded::value("b"))));
     assert!(answers[1].as_ref().unwrap_err().to_string().contains("no answer within 1000 ms"));
     assert_eq!(start.elapsed(), Duration::from_secs(1));
@@ -326,10 +355,10 @@ async fn a_hanging_single_load_fails_alone() {
 async fn a_call_for_several_keys_counts_once_for_the_breaker() {
     let (guard, _) = batch_guard(4, |_| Err(failure("several", UNAVAILABLE, "down")));
     for _ in 0..19 {
-        assert!(guard.load_many(keys(&TWENTY)).await.is_err());
+        assert!(load_many(&guard, keys(&TWENTY)).await.is_err());
     }
     assert_eq!(guard.circuit(), Circuit::Closed);
-    assert!(guard.load_many(keys(&TWENTY)).await.is_err());
+    assert!(load_many(&guard, keys(&TWENTY)).await.is_err());
     assert_eq!(guard.circuit(), Circuit::Open);
 
     let some = |request: &LoadManyRequest| {
@@ -339,7 +368,7 @@ async fn a_call_for_several_keys_counts_once_for_the_breaker() {
     };
     let (guard, most) = batch_guard(4, some);
     for _ in 0..40 {
-        assert_eq!(guard.load_many(keys(&["a", "b", "c"])).await.unwrap()[1], Ok(Loaded::not_found()));
+        assert_eq!(load_many(&guard, keys(&["a", "b", "c"])).await.unwrap()[1], Ok(Loaded::not_found()));
     }
     assert_eq!((guard.circuit(), most.load(Ordering::Relaxed)), (Circuit::Closed, 0));
 
@@ -350,7 +379,7 @@ async fn a_call_for_several_keys_counts_once_for_the_breaker() {
         Ok(answers)
     });
     for _ in 0..40 {
-        assert!(guard.load_many(keys(&["a", "b", "c"])).await.unwrap().iter().all(Result::is_err));
+        assert!(load_many(&guard, keys(&["a", "b", "c"])).await.unwrap().iter().all(Result::is_err));
     }
     assert_eq!(guard.circuit(), Circuit::Closed);
 }
@@ -362,8 +391,8 @@ async fn a_load_that_outlives_its_group_creates_no_metrics() {
     let loader = FnLoader::new("source", |_| std::future::ready(Ok(Loaded::value("v"))));
     let guard = Guard::new(Box::new(loader), &Arc::from("g"), &settings(1, 1, 1), &metrics);
     metrics.end(&["g"]);
-    let _permit = guard.admit(&request("k")).await.unwrap();
-    guard.load(request("k")).await.unwrap();
+    let _permit = admit(&guard, &request("k")).await.unwrap();
+    load_one(&guard, request("k")).await.unwrap();
     let mut registry = Registry::default();
     registry.register_collector(Box::new(metrics));
     let exported = exposition::prometheus(&registry).unwrap();
@@ -373,7 +402,7 @@ async fn a_load_that_outlives_its_group_creates_no_metrics() {
 #[tokio::test(start_paused = true)]
 async fn a_source_that_fails_single_loads_too_gets_only_a_few_of_them() {
     let (guard, calls) = scripted(vec![down()], &settings(64, 1, 1));
-    assert_eq!(guard.load_many(keys(&TWENTY)).await.unwrap(), vec![down(); 20]);
+    assert_eq!(load_many(&guard, keys(&TWENTY)).await.unwrap(), vec![down(); 20]);
     assert_eq!(calls.load(Ordering::Relaxed), UNTRIED_KEYS);
 }
 
@@ -383,7 +412,7 @@ async fn an_outage_opens_the_breaker_even_if_the_same_ten_keys_are_requested() {
     for code in [UNAVAILABLE, UNIMPLEMENTED, 16] {
         let (guard, _) = scripted(vec![Err(failure("script", code, "no"))], &settings(1, 1, 1));
         for key in TWENTY[..10].repeat(2) {
-            guard.load(request(key)).await.unwrap_err();
+            load_one(&guard, request(key)).await.unwrap_err();
         }
         assert_eq!(guard.circuit(), Circuit::Open, "code {code}");
     }

@@ -70,7 +70,7 @@ impl Api {
     async fn load(&self, key: &str, cached: &Metadata) -> Result<SourceAnswer, SourceError> {
         let key = Key::new(key.to_owned(), 100).unwrap();
         let request = LoadRequest { group: "users".into(), key, deadline: Instant::now() + MINUTE };
-        self.guard.load_with_metadata(request, cached.clone()).await
+        self.guard.load(request, cached.clone()).await
     }
 
     async fn get(&self, key: &str) -> Result<SourceAnswer, SourceError> {
@@ -191,7 +191,7 @@ async fn revalidations(tag: &'static str, issued: &'static str) -> [bool; 3] {
     cached.set_etag(issued).unwrap();
     let mut confirmed = [false; 3];
     for (key, is_confirmed) in confirmed.iter_mut().enumerate() {
-        let answer = guard.load_with_metadata(request_for(key), cached.clone()).await.unwrap();
+        let answer = guard.load(request_for(key), cached.clone()).await.unwrap();
         *is_confirmed = answer.outcome.is_none();
     }
     confirmed
@@ -238,7 +238,7 @@ async fn revalidations_of_changed(cached: &str, current: &'static str) -> usize 
     metadata.set_etag(cached).unwrap();
     let mut confirmed = 0;
     for key in 0..20 {
-        let answer = guard.load_with_metadata(request_for(key), metadata.clone()).await.unwrap();
+        let answer = guard.load(request_for(key), metadata.clone()).await.unwrap();
         confirmed += usize::from(answer.outcome.is_none());
     }
     confirmed

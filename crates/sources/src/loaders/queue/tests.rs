@@ -5,11 +5,12 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use futures::future::{BoxFuture, join_all};
+use groupcache_cluster::loading::Loading;
 use groupcache_group::clock::Clock;
 use groupcache_group::group::{GetError, Group, Origin, Settings, Source};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::{Leases, heartbeats};
-use groupcache_group::loader::{FnLoader, LoadError, LoadRequest, Loaded, Loader};
+use groupcache_group::loader::{FnLoader, LoadError, LoadRequest, Loaded};
 use groupcache_group::peer::{Call, PeerError, Peers, Reply, with_deadline};
 use groupcache_group::view::View;
 use groupcache_ring::{Member, Ring, Snapshot, Version};
@@ -62,7 +63,7 @@ fn default_limits() -> LoaderSettings {
     LoaderSettings { queue_timeout: None, ..settings(max_in_flight, max_queued, 1) }
 }
 
-fn guard(group: &str, limits: &LoaderSettings, seen: &Arc<Mutex<Seen>>) -> Arc<dyn Loader> {
+fn guard(group: &str, limits: &LoaderSettings, seen: &Arc<Mutex<Seen>>) -> Loading {
     // Each load in flight holds a clone.
     let seen = Arc::clone(seen);
     let in_flight = Arc::new(());
@@ -78,7 +79,12 @@ fn guard(group: &str, limits: &LoaderSettings, seen: &Arc<Mutex<Seen>>) -> Arc<d
             Ok(Loaded::value(request.key.to_bytes()))
         }
     });
-    Arc::new(Guard::new(Box::new(source), &Arc::from(group), limits, &LoadMetrics::default()))
+    Loading::ByLoader(Arc::new(Guard::new(
+        Box::new(source),
+        &Arc::from(group),
+        limits,
+        &LoadMetrics::default(),
+    )))
 }
 
 impl Cluster {
@@ -135,7 +141,10 @@ impl Cluster {
         let key = key.to_owned();
         let called = Instant::now();
         let get = async move {
-            let result = group.get(key.as_str(), Origin::Client, called + timeout).await;
+            let result = group
+                .get(key.as_str(), Origin::Client, called + timeout)
+                .await
+                .map_err(|failure| failure.error);
             (result.map(|answer| answer.source), called.elapsed())
         };
         let task = tokio::spawn(get);

@@ -1,7 +1,7 @@
 //! Tests guards whose loads wait for memory or for each other, with a paused clock.
 
 use futures::future::join_all;
-use groupcache_group::loader::{FnLoader, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader};
+use groupcache_group::loader::{FnLoader, LoadError, LoadManyRequest, LoadRequest, Loaded};
 use tokio::time::sleep;
 
 use super::*;
@@ -9,7 +9,7 @@ use crate::loaders::breaker::Circuit;
 use crate::loaders::budget::LoadMemory;
 use crate::loaders::failure::{DEADLINE_EXCEEDED, failure};
 use crate::loaders::guard::Guard;
-use crate::loaders::guard::tests::{new_key, request, settings};
+use crate::loaders::guard::tests::{admit, load_many, load_one, new_key, request, settings};
 use crate::loaders::metrics::LoadMetrics;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -37,7 +37,7 @@ async fn in_half_a_second(_: LoadRequest) -> Result<Loaded, LoadError> {
 
 async fn flood(guard: &Guard, limit: Duration) -> Vec<Result<Loaded, LoadError>> {
     let request = LoadRequest { deadline: Instant::now() + limit, ..request("k") };
-    join_all((0..64).map(|_| guard.load(LoadRequest { key: new_key(), ..request.clone() }))).await
+    join_all((0..64).map(|_| load_one(guard, LoadRequest { key: new_key(), ..request.clone() }))).await
 }
 
 fn count_shed(results: &[Result<Loaded, LoadError>]) -> usize {
@@ -85,9 +85,9 @@ async fn a_source_that_stalls_and_holds_the_memory_still_opens_the_breaker() {
 async fn each_key_of_a_batch_that_is_loaded_singly_has_its_own_timeout() {
     let guard = guard(1, in_half_a_second);
     let single = request("k");
-    let _permit = guard.admit(&single).await.unwrap();
+    let _permit = admit(&guard, &single).await.unwrap();
     let batch = LoadManyRequest { group: single.group, keys: vec![single.key; 8], deadline: single.deadline };
-    assert!(guard.load_many(batch).await.unwrap().iter().all(Result::is_ok));
+    assert!(load_many(&guard, batch).await.unwrap().iter().all(Result::is_ok));
 }
 
 /// Each load needs the CPU several times, as for a handshake, a request and a response.

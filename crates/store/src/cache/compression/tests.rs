@@ -77,7 +77,7 @@ fn get(caches: &Caches, key: &Key, now: Instant) -> Option<Item> {
         reason = "the method is not generic over the lifetime"
     )]
     let (hit, metadata) =
-        caches.main.get_with(key.as_bytes(), 0, || Timestamp::of(now), |entry| entry.metadata())?;
+        caches.main.get_hashed(caches.main.hash(key.as_bytes()), key.as_bytes(), 0, || Timestamp::of(now))?;
     Some(Item { entry: hit.entry(), metadata })
 }
 

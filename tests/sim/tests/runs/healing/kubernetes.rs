@@ -143,7 +143,7 @@ impl Kubernetes {
         for (ordinal, pod) in &self.pods {
             for group in pod.process.iter().flat_map(|process| process.groups.all()) {
                 let key = Key::new(format!("key-{ordinal}"), 64).expect("a key");
-                let set = group.set(key, Bytes::from("value"), None, None, Instant::now() + DRAIN_TIME).await;
+                let set = group.set(key, Bytes::from("value"), Instant::now() + DRAIN_TIME).await;
                 set.map_err(|error| format!("a Set in {} at pod {ordinal}: {error}", group.settings().name))?;
             }
         }

@@ -5,12 +5,13 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use groupcache_cluster::loading::Loading;
 use groupcache_control::report::{Applied, Report};
 use groupcache_group::clock::Clock;
 use groupcache_group::group::{Mode, Settings};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::{DEFAULT_BOUND, Leases, heartbeats};
-use groupcache_group::loader::{Loader, NoLoader};
+use groupcache_group::loader::Loader;
 use groupcache_group::peer::{self, Call, PeerError, Peers, Reply, with_deadline};
 use groupcache_group::view::View;
 use groupcache_ring::{Member, Snapshot, State};
@@ -75,7 +76,7 @@ impl Process {
         let groups = Arc::new(Groups::new(Arc::new(peers), Leases::new(Clock::runtime())));
         let kinds = [("one", Mode::Owned, 1), ("two", Mode::Owned, 2), ("all", Mode::Replicated, 1)];
         let group = |(name, mode, copies): (&str, Mode, usize)| {
-            (Settings { mode, copies, ..Settings::new(name, 1 << 20) }, Arc::new(NoLoader) as Arc<dyn Loader>)
+            (Settings { mode, copies, ..Settings::new(name, 1 << 20) }, Loading::None)
         };
         groups.configure(kinds.map(group).into());
         network.lock().insert(name.to_owned(), (boot, Arc::clone(&groups)));
@@ -124,9 +125,9 @@ impl Process {
             return Some("it has no lease yet".to_owned());
         }
         let groups = self.groups.all();
-        groups
-            .iter()
-            .find_map(|group| Some(format!("{} waits for {}", group.settings().name, group.waiting_for()?)))
+        groups.iter().find_map(|group| {
+            Some(format!("{} waits for {}", group.settings().name, group.key_value()?.waiting_for()?))
+        })
     }
 
     /// Exits gracefully.
