@@ -181,7 +181,11 @@ impl Inspector {
                 .map(bucket)
                 .collect(),
         });
-        let feed = |FeedState { database, whole, findings }| wire::FeedStatus { database, whole, findings };
+        let feed = |FeedState { database, caught_up, findings }| wire::FeedStatus {
+            database,
+            whole: caught_up,
+            findings,
+        };
         let compression = self.compression.of(&settings.name);
         wire::GroupStatus {
             name: settings.name.to_string(),

@@ -53,9 +53,9 @@ pub fn open(signed: &cluster::SignedSnapshot) -> Result<cluster::Snapshot, Conve
 pub fn membership(wire: &cluster::Snapshot) -> Result<Snapshot, Vec<ConversionError>> {
     let mut errors = Vec::new();
     let members = members(&wire.members, &mut errors);
-    let previous_memberships = wire.priors.iter().map(|previous| PreviousMembership {
+    let previous_memberships = wire.previous_memberships.iter().map(|previous| PreviousMembership {
         version: version(previous.version.as_ref()),
-        grantors: previous.grantors.clone(),
+        voters: previous.voters.clone(),
         members: self::members(&previous.members, &mut errors),
     });
     let previous_memberships = previous_memberships.collect();
@@ -63,7 +63,7 @@ pub fn membership(wire: &cluster::Snapshot) -> Result<Snapshot, Vec<ConversionEr
         &wire.cluster_uid,
         version(wire.version.as_ref()),
         version(wire.settled.as_ref()),
-        wire.grantors.clone(),
+        wire.voters.clone(),
         members,
     );
     match snapshot.and_then(|snapshot| snapshot.with_previous(previous_memberships)) {
@@ -111,10 +111,10 @@ pub fn snapshot_to_wire(snapshot: &Snapshot, configuration: cluster::Configurati
         cluster_uid: snapshot.cluster_uid().to_owned(),
         version: Some(version_to_wire(snapshot.version())),
         settled: Some(version_to_wire(snapshot.settled())),
-        grantors: snapshot.voters().to_vec(),
+        voters: snapshot.voters().to_vec(),
         members: snapshot.members().iter().map(member_to_wire).collect(),
         configuration: Some(configuration),
-        priors: snapshot.previous_memberships().iter().map(previous_to_wire).collect(),
+        previous_memberships: snapshot.previous_memberships().iter().map(previous_to_wire).collect(),
         voter_history: snapshot.voter_history().sets().iter().map(voter_set_to_wire).collect(),
     }
 }
@@ -146,10 +146,10 @@ pub fn state_to_wire(state: State) -> cluster::MemberState {
     }
 }
 
-fn previous_to_wire(previous: &PreviousMembership) -> cluster::Prior {
-    cluster::Prior {
+fn previous_to_wire(previous: &PreviousMembership) -> cluster::PreviousMembership {
+    cluster::PreviousMembership {
         version: Some(version_to_wire(previous.version)),
-        grantors: previous.grantors.clone(),
+        voters: previous.voters.clone(),
         members: previous.members.iter().map(member_to_wire).collect(),
     }
 }
@@ -174,7 +174,7 @@ mod tests {
     fn sample() -> Snapshot {
         let members = vec![Member::active("a", "a:1"), Member { boot: 7, ..Member::active("b", "b:1") }];
         let version = Version::new(2, 1);
-        let previous = PreviousMembership { version, grantors: vec!["b".into()], members: members.clone() };
+        let previous = PreviousMembership { version, voters: vec!["b".into()], members: members.clone() };
         Snapshot::new("uid", Version::new(2, 3), version, vec!["a".into()], members)
             .and_then(|snapshot| snapshot.with_previous(vec![previous]))
             .expect("a valid membership")
@@ -238,7 +238,7 @@ mod tests {
             for (step, members) in steps {
                 // Omitted memberships make gaps. The first one may be the settled one itself.
                 let voters = vec![members[0].name.clone()];
-                previous_memberships.push(PreviousMembership { version: Version::new(3, sequence), grantors: voters, members });
+                previous_memberships.push(PreviousMembership { version: Version::new(3, sequence), voters, members });
                 sequence += step;
             }
             let version = Version::new(3, sequence);

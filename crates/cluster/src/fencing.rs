@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::leases::Leases;
-use crate::peer::{BarRequest, Call, PeerError, Peers, RemoveId, Reply};
+use crate::peer::{Call, FenceRequest, PeerError, Peers, RemoveId, Reply};
 use crate::view::{MembershipsInEffect, View};
 
 /// The timeout for unfencing. A failure is harmless, because a fence soon expires by itself.
@@ -39,25 +39,25 @@ impl FenceClient {
         nodes: &Arc<[String]>,
         deadline: Instant,
     ) -> BoxFuture<'static, FenceReply> {
-        self.send(voter, BarRequest { id: self.id, nodes: nodes.clone(), lift: false }, deadline)
+        self.send(voter, FenceRequest { id: self.id, nodes: nodes.clone(), unfence: false }, deadline)
     }
 
     /// Asks a voter to remove its fence on the nodes, without waiting for it.
     pub fn unfence(&self, voter: &Arc<Member>, nodes: &Arc<[String]>) {
         let Ok(runtime) = Handle::try_current() else { return };
-        let request = BarRequest { id: self.id, nodes: nodes.clone(), lift: true };
+        let request = FenceRequest { id: self.id, nodes: nodes.clone(), unfence: true };
         runtime.spawn(self.send(voter, request, Instant::now() + UNFENCE_TIMEOUT));
     }
 
     fn send(
         &self,
         voter: &Arc<Member>,
-        request: BarRequest,
+        request: FenceRequest,
         deadline: Instant,
     ) -> BoxFuture<'static, FenceReply> {
         let version = self.view.version();
         if voter.name == self.view.me() {
-            let answer = self.leases.fence(request.id, &request.nodes, request.lift);
+            let answer = self.leases.fence(request.id, &request.nodes, request.unfence);
             return Box::pin(std::future::ready(Ok(Reply { version, answer })));
         }
         let peers = self.peers.clone();
@@ -72,7 +72,7 @@ impl FenceClient {
 #[must_use]
 pub fn reachable_voters(in_effect: &MembershipsInEffect, unreachable: &BTreeSet<String>) -> Vec<Arc<Member>> {
     let memberships = &in_effect.previous_memberships;
-    let is_voter = |name: &String| memberships.iter().any(|membership| membership.grantors.contains(name));
+    let is_voter = |name: &String| memberships.iter().any(|membership| membership.voters.contains(name));
     let members = in_effect.members.values();
     members.filter(|member| is_voter(&member.name) && !unreachable.contains(&member.name)).cloned().collect()
 }

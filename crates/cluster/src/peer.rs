@@ -24,7 +24,7 @@ mod requests;
 
 pub use clients::{KeyPositions, LeaseSecret, Resume};
 pub use requests::{
-    Absent, BarRequest, ClientCopies, ClientCopiesRequest, FetchCachedRequest, FetchManyRequest,
+    Absent, ClientCopies, ClientCopiesRequest, FenceRequest, FetchCachedRequest, FetchManyRequest,
     FetchOptions, FetchOutcome, FetchRequest, HeartbeatOutcome, HeartbeatReply, HeartbeatRequest,
     KeyValueAnswer, KeyValueRequest, LogCursor, LogPage, LoggedPurge, PeekManyRequest, PeekRequest, PurgeAck,
     PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget, RelayRequest, RemoveId, StoreRequest,
@@ -93,7 +93,7 @@ requests! {
     Heartbeat(HeartbeatRequest) -> HeartbeatReply, "beat";
     /// Asks a voter to fence or unfence nodes for a Remove. The response is how long its last renewal to any of the
     /// nodes may still be valid.
-    Bar(BarRequest) -> Duration, "bar";
+    Fence(FenceRequest) -> Duration, "bar";
     /// A message of a key-value group.
     KeyValue(KeyValueRequest) -> KeyValueAnswer, "key_value";
 }
@@ -108,7 +108,7 @@ impl Request {
             Request::Purge(_)
                 | Request::ClientCopies(_)
                 | Request::Heartbeat(_)
-                | Request::Bar(_)
+                | Request::Fence(_)
                 | Request::KeyValue(_)
         )
     }

@@ -22,9 +22,9 @@ pub struct Filling {
 
 /// A fill lock: one caller fills a missing key while all others wait for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Turn {
+pub struct FillLock {
     /// The token to send with the value.
     pub token: Bytes,
     /// The lock expires after this time, unless it is extended.
-    pub lapses: Duration,
+    pub expires_in: Duration,
 }

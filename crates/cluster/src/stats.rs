@@ -115,7 +115,7 @@ counters! {
     NoRoom => no_room, "groupcache_no_room_total": "Results served but not cached, because they would exceed the memory budget";
     Removes => removes: "Removes that this node coordinated and every node acknowledged";
     RemovesPartial => removes_partial: "Removes that this node coordinated and not every node acknowledged";
-    RemovesBarred => removes_barred, "groupcache_removes_barred_total": "Removes, Sets and Flushes that succeeded after fencing an unreachable node";
+    RemovesAfterFencing => removes_barred, "groupcache_removes_barred_total": "Removes, Sets and Flushes that succeeded after fencing an unreachable node";
     PurgedKeys => purged_keys, "groupcache_purged_keys_total": "Keys purged here, by the Remove of any node";
     PurgedTags => purged_tags, "groupcache_purged_tags_total": "Tags and key prefixes purged here, by the Remove of any node";
     TombstoneOverflows => tombstone_overflows, "groupcache_tombstone_overflows_total": "Times that tags or prefixes were purged faster than their entries were freed, so that other entries were dropped too";

@@ -85,7 +85,7 @@ fn margin(membership: &PreviousMembership, follows: &impl Fn(&Member) -> bool) -
 /// are no voters yet, all members.
 fn electors(membership: &PreviousMembership) -> Vec<&Member> {
     let is_elector =
-        |member: &&Member| membership.grantors.is_empty() || membership.grantors.contains(&member.name);
+        |member: &&Member| membership.voters.is_empty() || membership.voters.contains(&member.name);
     membership.members.iter().filter(is_elector).collect()
 }
 

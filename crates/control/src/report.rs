@@ -45,7 +45,7 @@ pub struct Report {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FeedReport {
     /// Whether the feed is caught up: every change older than a few seconds has been invalidated.
-    pub whole: bool,
+    pub caught_up: bool,
     /// The problems found, with the commands that fix them.
     pub findings: Vec<String>,
 }

@@ -6,9 +6,9 @@ use std::time::Duration;
 use groupcache_cluster::loader::SourceError;
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::peer::{
-    Answer, BarRequest, Call, FetchCachedRequest, FetchManyRequest, FetchOptions, FetchOutcome, FetchRequest,
-    KeyValueAnswer, KeyValueRequest, PeekManyRequest, PeekRequest, PeerError, Process, Reply, Request,
-    StoreRequest,
+    Answer, Call, FenceRequest, FetchCachedRequest, FetchManyRequest, FetchOptions, FetchOutcome,
+    FetchRequest, KeyValueAnswer, KeyValueRequest, PeekManyRequest, PeekRequest, PeerError, Process, Reply,
+    Request, StoreRequest,
 };
 use groupcache_cluster::view::Place;
 use groupcache_store::metadata::Item;
@@ -86,8 +86,8 @@ impl Groups {
             Request::Heartbeat(request) => {
                 Answer::Heartbeat(self.answer_heartbeat(process, version, request))
             }
-            Request::Bar(BarRequest { id, nodes, lift: unfence }) => {
-                Answer::Bar(self.leases().fence(id, &nodes, unfence))
+            Request::Fence(FenceRequest { id, nodes, unfence }) => {
+                Answer::Fence(self.leases().fence(id, &nodes, unfence))
             }
             Request::KeyValue(request) => {
                 Answer::KeyValue(Box::pin(answer_key_value(self, asker, &name, request, deadline)).await?)

@@ -29,8 +29,9 @@ pub use groupcache_cluster::answer::{Answer, GetError, GetFailure, Origin, Sourc
 pub use groupcache_cluster::budget::ValueBudget;
 pub use groupcache_cluster::failure::{NodeFailure, RemoveError, SetError};
 pub use groupcache_cluster::operation::{Expiry, Update};
+pub use groupcache_cluster::replica::FillLock;
 pub use groupcache_cluster::settings::{AbandonedLoads, Eviction, Mode, NearCache, QuorumLoss, Settings};
-pub use groupcache_key_value::results::{FillError, FillLock, GetOrLock, UpdateError};
+pub use groupcache_key_value::results::{FillError, GetOrLock, UpdateError};
 
 /// A cache group on one node. It has the calls of both kinds; [`Group::read_through`] and [`Group::key_value`] lead to
 /// the others. Its kind never changes.

@@ -429,7 +429,7 @@ impl Engine {
         match self.fill_queues.acquire(&self.node, key, deadline).await {
             Ok(LockOutcome::Acquired(held)) => {
                 get.end_with(Count::Loaded);
-                Ok(GetOrLock::Turn(held.detach()))
+                Ok(GetOrLock::Lock(held.detach()))
             }
             Ok(LockOutcome::Answered(found)) => answer(get, Ok(found)),
             Err(failure) => answer(get, Err(failure)),

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use groupcache_cluster::answer::Source;
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::failure::SetError;
-use groupcache_cluster::replica::Filling;
+use groupcache_cluster::replica::{FillLock, Filling};
 use groupcache_cluster::simulation::random_state;
 use groupcache_ring::hash::xxh64;
 use groupcache_store::metadata::Metadata;
@@ -20,7 +20,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::node::Node;
-use crate::results::{FillError, FillLock};
+use crate::results::FillError;
 use crate::table::Found;
 use crate::wire::command::{Command, Reply, Value};
 use crate::write::forward::{self, Failure};
@@ -138,7 +138,7 @@ impl HeldLock {
 
     /// Leaves the lock to whoever has its token.
     pub(crate) fn detach(mut self) -> FillLock {
-        let lock = FillLock { token: self.token(), lapses: self.duration };
+        let lock = FillLock { token: self.token(), expires_in: self.duration };
         self.id = None;
         lock
     }

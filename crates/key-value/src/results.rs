@@ -7,7 +7,7 @@ use bytes::Bytes;
 use groupcache_cluster::answer::Answer;
 use groupcache_cluster::failure::{RemoveError, SetError};
 use groupcache_cluster::operation::{ETag, Effect};
-use groupcache_cluster::replica::Turn;
+use groupcache_cluster::replica::FillLock;
 use groupcache_store::value::Entry;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -35,11 +35,8 @@ pub enum GetOrLock {
     /// An answer: a value, or "no such key".
     Answer(Answer),
     /// The key is missing, and this caller holds its fill lock.
-    Turn(FillLock),
+    Lock(FillLock),
 }
-
-/// See [`GetOrLock::Turn`].
-pub type FillLock = Turn;
 
 /// Why a key was not updated.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

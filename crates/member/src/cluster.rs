@@ -338,12 +338,15 @@ impl ClusterService for ClusterServer {
         }))
     }
 
-    async fn bar(&self, request: Request<wire::BarRequest>) -> Result<Response<wire::BarResponse>, Status> {
+    async fn bar(
+        &self,
+        request: Request<wire::FenceRequest>,
+    ) -> Result<Response<wire::FenceResponse>, Status> {
         let nodes = request.get_ref().nodes.clone();
-        let wire::BarResponse { version, remaining } = self.respond(request).await?;
+        let wire::FenceResponse { version, remaining } = self.respond(request).await?;
         let remaining_ms = remaining.first().map_or(0, |lease| lease.remaining_ms);
-        let remaining = nodes.into_iter().map(|node| wire::RemainingGrant { node, remaining_ms });
-        Ok(Response::new(wire::BarResponse { version, remaining: remaining.collect() }))
+        let remaining = nodes.into_iter().map(|node| wire::RemainingLease { node, remaining_ms });
+        Ok(Response::new(wire::FenceResponse { version, remaining: remaining.collect() }))
     }
 
     async fn peek_many(

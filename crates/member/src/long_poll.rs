@@ -32,7 +32,7 @@ pub(crate) fn state_hash(answer: &ApplyResponse) -> u64 {
         (&loader.group, &loader.loader, loader.reach, &loader.findings).hash(&mut hasher);
     }
     for feed in &answer.feeds {
-        (&feed.database, feed.whole, feed.findings.len()).hash(&mut hasher);
+        (&feed.database, feed.caught_up, feed.findings.len()).hash(&mut hasher);
     }
     hasher.finish().max(1)
 }

@@ -70,7 +70,7 @@ macro_rules! called {
 }
 
 called! {
-    FetchRequest FetchManyRequest FetchCachedRequest PurgeRequest StoreRequest BeatRequest BarRequest
+    FetchRequest FetchManyRequest FetchCachedRequest PurgeRequest StoreRequest BeatRequest FenceRequest
     PeekRequest PeekManyRequest KeyValueRequest
 }
 
@@ -121,7 +121,7 @@ macro_rules! methods {
 
 methods! {
     peek(wire::PeekRequest);
-    bar(wire::BarRequest);
+    bar(wire::FenceRequest);
     peek_many(wire::PeekManyRequest);
 }
 

@@ -16,7 +16,7 @@ pub struct PreviousMembership {
     /// Its version. Of several successive versions with the same members and voters it is the first one.
     pub version: Version,
     /// The names of its voters.
-    pub grantors: Vec<String>,
+    pub voters: Vec<String>,
     /// Its members, with the addresses that they had at that time.
     pub members: Vec<Member>,
 }
@@ -25,20 +25,20 @@ impl PreviousMembership {
     /// The number of voters that form a majority; 0 without voters, in which case no leases are granted.
     #[must_use]
     pub fn majority(&self) -> usize {
-        if self.grantors.is_empty() { 0 } else { self.grantors.len() / 2 + 1 }
+        if self.voters.is_empty() { 0 } else { self.voters.len() / 2 + 1 }
     }
 
     /// The number of voters that must fence a node to deny it a majority (the size of a blocking set); 0 without
     /// voters.
     #[must_use]
     pub fn blocking(&self) -> usize {
-        if self.grantors.is_empty() { 0 } else { self.grantors.len() - self.majority() + 1 }
+        if self.voters.is_empty() { 0 } else { self.voters.len() - self.majority() + 1 }
     }
 
     /// True if `other` has the same voters, and members with the same names and states.
     #[must_use]
     pub fn has_same_quorum(&self, other: &PreviousMembership) -> bool {
-        self.grantors == other.grantors && same_members(&self.members, &other.members)
+        self.voters == other.voters && same_members(&self.members, &other.members)
     }
 }
 
@@ -54,7 +54,7 @@ mod tests {
 
     fn with_voters(voters: usize) -> PreviousMembership {
         let voters = (0..voters).map(|n| format!("n{n}")).collect();
-        PreviousMembership { version: Version::new(1, 1), grantors: voters, members: Vec::new() }
+        PreviousMembership { version: Version::new(1, 1), voters, members: Vec::new() }
     }
 
     #[test]

@@ -62,21 +62,21 @@ pub enum SnapshotError {
         /// The second member with this address.
         second: String,
     },
-    /// More voters than allowed. The variant names say `Grantor` for voter and `Prior` for previous membership.
+    /// More voters than allowed.
     #[error("{0} voters; at most {MAX_VOTERS} are allowed")]
-    TooManyGrantors(usize),
+    TooManyVoters(usize),
     /// A voter that is not an Active member.
     #[error("the voter {0} is not an Active member")]
-    BadGrantor(String),
+    BadVoter(String),
     /// A voter that occurs twice.
     #[error("the voter {0} is listed twice, and would count twice in a majority")]
-    DuplicateGrantor(String),
+    DuplicateVoter(String),
     /// More previous memberships than a snapshot may list.
     #[error("{0} previous memberships; at most {MAX_PREVIOUS_MEMBERSHIPS} are allowed")]
-    TooManyPriors(usize),
+    TooManyPreviousMemberships(usize),
     /// A previous membership that is out of order, or not between the settled version and this one.
     #[error("the previous membership {0} is not in order between the settled version and this one")]
-    BadPrior(Version),
+    BadPreviousMembership(Version),
 }
 
 /// All members of a cluster at one version. Always valid.
@@ -131,15 +131,15 @@ impl Snapshot {
     ) -> Result<Self, Vec<SnapshotError>> {
         let mut errors = Vec::new();
         if previous_memberships.len() > MAX_PREVIOUS_MEMBERSHIPS {
-            errors.push(SnapshotError::TooManyPriors(previous_memberships.len()));
+            errors.push(SnapshotError::TooManyPreviousMemberships(previous_memberships.len()));
         }
         let mut last_version = None;
         for previous in &previous_memberships {
             let in_order = last_version.is_none_or(|last| last < previous.version);
             if !in_order || previous.version < self.settled || previous.version >= self.version {
-                errors.push(SnapshotError::BadPrior(previous.version));
+                errors.push(SnapshotError::BadPreviousMembership(previous.version));
             }
-            check_voters(&previous.grantors, &mut errors);
+            check_voters(&previous.voters, &mut errors);
             if previous.members.len() > MAX_MEMBERS {
                 errors.push(SnapshotError::TooManyMembers(previous.members.len()));
             }
@@ -199,7 +199,7 @@ impl Snapshot {
         check_voters(&self.voters, errors);
         for voter in &self.voters {
             if self.member(voter).is_none_or(|member| member.state != State::Active) {
-                errors.push(SnapshotError::BadGrantor(voter.clone()));
+                errors.push(SnapshotError::BadVoter(voter.clone()));
             }
         }
     }
@@ -245,7 +245,7 @@ impl Snapshot {
     pub fn as_previous(&self) -> PreviousMembership {
         PreviousMembership {
             version: self.version,
-            grantors: self.voters.clone(),
+            voters: self.voters.clone(),
             members: self.members.clone(),
         }
     }
@@ -266,10 +266,10 @@ impl Snapshot {
 /// Validates the voters of a current or previous membership.
 fn check_voters(voters: &[String], errors: &mut Vec<SnapshotError>) {
     if voters.len() > MAX_VOTERS {
-        return errors.push(SnapshotError::TooManyGrantors(voters.len()));
+        return errors.push(SnapshotError::TooManyVoters(voters.len()));
     }
     let duplicates = voters.iter().enumerate().filter(|(index, voter)| voters[..*index].contains(voter));
-    errors.extend(duplicates.map(|(_, voter)| SnapshotError::DuplicateGrantor(voter.clone())));
+    errors.extend(duplicates.map(|(_, voter)| SnapshotError::DuplicateVoter(voter.clone())));
 }
 
 fn is_name(name: &str) -> bool {
@@ -306,7 +306,7 @@ mod tests {
         let snapshot = snapshot.unwrap();
         let previous = |sequence| PreviousMembership {
             version: version(sequence),
-            grantors: Vec::new(),
+            voters: Vec::new(),
             members: Vec::new(),
         };
         let valid = snapshot.clone().with_previous(vec![previous(2), previous(4)]).unwrap();
@@ -319,7 +319,7 @@ mod tests {
         ] {
             assert!(matches!(
                 snapshot.clone().with_previous(bad).unwrap_err()[..],
-                [SnapshotError::BadPrior(_)]
+                [SnapshotError::BadPreviousMembership(_)]
             ));
         }
     }
@@ -330,11 +330,11 @@ mod tests {
         let twice = vec!["a".to_owned(); 2];
         let members = vec![Member::active("a", "h:1")];
         let is_refused = |snapshot: Result<Snapshot, Vec<SnapshotError>>| {
-            assert_eq!(snapshot, Err(vec![SnapshotError::DuplicateGrantor("a".to_owned())]));
+            assert_eq!(snapshot, Err(vec![SnapshotError::DuplicateVoter("a".to_owned())]));
         };
         is_refused(Snapshot::new("uid", version(2), version(1), twice.clone(), members.clone()));
         let valid = Snapshot::new("uid", version(2), version(1), Vec::new(), members).unwrap();
-        let previous = PreviousMembership { version: version(1), grantors: twice, members: Vec::new() };
+        let previous = PreviousMembership { version: version(1), voters: twice, members: Vec::new() };
         is_refused(valid.with_previous(vec![previous]));
     }
 

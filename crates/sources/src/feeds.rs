@@ -133,7 +133,7 @@ impl Feed {
         if !caught_up {
             findings.extend(self.standbys.finding());
         }
-        FeedState { database: self.database.name.clone(), whole: caught_up, findings }
+        FeedState { database: self.database.name.clone(), caught_up, findings }
     }
 }
 

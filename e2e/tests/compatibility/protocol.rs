@@ -1,5 +1,6 @@
 //! Compares the `.proto` files with those of the previous release.
 
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
@@ -18,11 +19,33 @@ const BUF_CONFIGS: [&str; 2] = [
     r#"{"version": "v2", "breaking": {"use": ["WIRE"]}}"#,
 ];
 
+/// buf compares messages by their names, which are not encoded. These have a new one.
+const RENAMED: [(&str, &str); 5] = [
+    ("BarRequest", "FenceRequest"),
+    ("BarResponse", "FenceResponse"),
+    ("Barred", "Fenced"),
+    ("Prior", "PreviousMembership"),
+    ("RemainingGrant", "RemainingLease"),
+];
+
 #[test]
 fn the_proto_files_have_no_breaking_change() -> Result<()> {
     let previous = tempfile::tempdir()?;
     PREVIOUS.extract(previous.path())?;
+    rename_messages(&previous.path().join(FOLDER).join("groupcache/cluster/v1"))?;
     check(&previous.path().join(FOLDER), &host::workspace().join(FOLDER))
+}
+
+fn rename_messages(folder: &Path) -> Result<()> {
+    for file in fs::read_dir(folder)? {
+        let path = file?.path();
+        let mut text = fs::read_to_string(&path)?;
+        for (old, new) in RENAMED {
+            text = text.replace(old, new);
+        }
+        fs::write(path, text)?;
+    }
+    Ok(())
 }
 
 fn check(previous: &Path, current: &Path) -> Result<()> {
@@ -37,8 +60,6 @@ fn check(previous: &Path, current: &Path) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use tempfile::TempDir;
 
     use super::*;

@@ -27,10 +27,10 @@ pub(crate) async fn get_with_options(
         let (result, permit) = reader.get_or_lock(group, key, timing, unsent).await?;
         return match result {
             GetOrLock::Answer(answer) => Ok((get_response(&answer, calls.calls.now()), permit)),
-            GetOrLock::Turn(lock) => {
+            GetOrLock::Lock(lock) => {
                 let token = wire::FillToken {
                     token: lock.token,
-                    lapses_in_ms: millis(lock.lapses),
+                    lapses_in_ms: millis(lock.expires_in),
                     can_extend: true,
                 };
                 Ok((without_value(Outcome::FillToken(token)), None))

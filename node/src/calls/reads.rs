@@ -341,7 +341,7 @@ impl<'a> Reader<'a> {
         };
         let value_bytes = |result: &GetOrLock| match result {
             GetOrLock::Answer(answer) => answer.entry.value_bytes(),
-            GetOrLock::Turn(_) => 0,
+            GetOrLock::Lock(_) => 0,
         };
         reserve_for(unsent, self.name, first, value_bytes, deadline, refetch).await
     }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use groupcache_group::handoff::PageRequest;
 use groupcache_group::peer::{
-    Ask, BarRequest, Call, ClientCopiesRequest, HeartbeatRequest, KeyValueRequest, PeekManyRequest,
+    Ask, Call, ClientCopiesRequest, FenceRequest, HeartbeatRequest, KeyValueRequest, PeekManyRequest,
     PeekRequest, PeerError, RemoveId,
 };
 use groupcache_member::peers::IdleTimeout;
@@ -182,7 +182,7 @@ async fn calls_to_an_unresponsive_node_end_at_their_deadline() {
         PeekRequest { key: key("k") }.into_request(),
         PeekManyRequest { keys: vec![key("k"), key("l")] }.into_request(),
         HeartbeatRequest::default().into_request(),
-        BarRequest { id: RemoveId(1), nodes: ["b".to_owned()].into(), lift: false }.into_request(),
+        FenceRequest { id: RemoveId(1), nodes: ["b".to_owned()].into(), unfence: false }.into_request(),
         KeyValueRequest { body: Bytes::from_static(b"k"), is_urgent: true }.into_request(),
         KeyValueRequest { body: vec![0; 1 << 20].into(), is_urgent: false }.into_request(),
     ];

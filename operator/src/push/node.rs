@@ -210,9 +210,9 @@ fn update_report(report: &mut Report, snapshot: &VersionedSnapshot, answer: Resu
         loader.findings.iter().map(|finding| truncate(&format!("group {}: {finding}", loader.group)))
     });
     report.query_findings = findings.take(MAX_FEEDS).collect();
-    let feed = |FeedState { database, whole, findings }: &FeedState| {
+    let feed = |FeedState { database, caught_up, findings }: &FeedState| {
         let findings = findings.iter().take(MAX_FEEDS).map(|finding| truncate(finding)).collect();
-        (truncate(database), FeedReport { whole: *whole, findings })
+        (truncate(database), FeedReport { caught_up: *caught_up, findings })
     };
     report.feeds = answer.feeds.iter().take(MAX_FEEDS).map(feed).collect();
     report.refusal = match answer.outcome() {

@@ -22,7 +22,7 @@ pub struct Snapshot {
     pub settled: ::core::option::Option<Version>,
     /// The names of the voters: up to seven Active members that grant read leases.
     #[prost(string, repeated, tag = "4")]
-    pub grantors: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    pub voters: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// At most 1,024 members. Names and addresses are unique.
     #[prost(message, repeated, tag = "5")]
     pub members: ::prost::alloc::vec::Vec<Member>,
@@ -31,7 +31,7 @@ pub struct Snapshot {
     /// The previous memberships that are still in effect, oldest first, starting at the settled one; at most 16. A
     /// membership is omitted if it adds no constraint to the next one.
     #[prost(message, repeated, tag = "7")]
-    pub priors: ::prost::alloc::vec::Vec<Prior>,
+    pub previous_memberships: ::prost::alloc::vec::Vec<PreviousMembership>,
     /// The voters of every version from the first entry's on, oldest first; at most 16 entries. A node that lost its read
     /// lease under an earlier version than that cannot tell which invalidations it has missed, and drops its entries.
     #[prost(message, repeated, tag = "8")]
@@ -45,15 +45,15 @@ pub struct VoterSet {
     #[prost(string, repeated, tag = "2")]
     pub voters: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// Prior is a previous membership that is still in effect. Until a later one is settled, a read lease also needs a
+/// PreviousMembership is a membership that is still in effect. Until a later one is settled, a read lease also needs a
 /// quorum of its voters, and invalidations also purge its members.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Prior {
+pub struct PreviousMembership {
     #[prost(message, optional, tag = "1")]
     pub version: ::core::option::Option<Version>,
     /// The names of its voters.
     #[prost(string, repeated, tag = "2")]
-    pub grantors: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    pub voters: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Its members, with their addresses at that time.
     #[prost(message, repeated, tag = "3")]
     pub members: ::prost::alloc::vec::Vec<Member>,
@@ -847,7 +847,7 @@ pub struct PurgeRequest {
     /// For a direct write: the placement in which the receiver is a replica of the keys. See PurgeResponse.marked_keys.
     #[prost(fixed64, optional, tag = "14")]
     pub placement: ::core::option::Option<u64>,
-    /// To a voter in round 1: members to fence for `fence_ms` if their renewals have expired. It lists those in `barred`.
+    /// To a voter in round 1: members to fence for `fence_ms` if their renewals have expired. It lists those in `fenced`.
     #[prost(string, repeated, tag = "15")]
     pub absent: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(uint64, tag = "16")]
@@ -874,7 +874,7 @@ pub struct PurgeResponse {
     pub boot: u64,
     /// From a voter in round 2: the nodes that it still fences for this invalidation. Their fences are renewed.
     #[prost(string, repeated, tag = "3")]
-    pub barred: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    pub fenced: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// After the purge of a single key: the key's generation, which counts its purges, for StoreRequest.generation. 0: the
     /// purge was of several keys, or a higher source version is known, so that a Store would be outdated.
     #[prost(uint64, tag = "4")]
@@ -1028,7 +1028,7 @@ pub mod beat_response {
         Granted(super::Granted),
         /// The caller is fenced: an invalidation could not reach it and is waiting for its lease to expire.
         #[prost(message, tag = "3")]
-        Barred(super::Barred),
+        Fenced(super::Fenced),
         /// The caller's version is older than the voter's. It must fetch the newer snapshot first.
         #[prost(message, tag = "4")]
         Behind(super::Behind),
@@ -1044,9 +1044,9 @@ pub struct Granted {
     #[prost(uint64, tag = "1")]
     pub for_ms: u64,
 }
-/// Barred denies a lease because the caller is fenced.
+/// Fenced denies a lease because the caller is fenced.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Barred {}
+pub struct Fenced {}
 /// Behind denies a lease because the caller's snapshot is out of date.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Behind {}
@@ -1057,9 +1057,9 @@ pub struct Starting {
     #[prost(uint64, tag = "1")]
     pub for_ms: u64,
 }
-/// BarRequest fences or unfences nodes.
+/// FenceRequest fences or unfences nodes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct BarRequest {
+pub struct FenceRequest {
     #[prost(message, optional, tag = "1")]
     pub caller: ::core::option::Option<Caller>,
     /// PurgeRequest.purge_id of the invalidation.
@@ -1068,23 +1068,23 @@ pub struct BarRequest {
     /// The names of the nodes; at most 1,024.
     #[prost(string, repeated, tag = "3")]
     pub nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// If true, unfence: remove the fences that this invalidation placed on these nodes.
+    /// If true, remove the fences that this invalidation placed on these nodes.
     #[prost(bool, tag = "4")]
-    pub lift: bool,
+    pub unfence: bool,
 }
-/// BarResponse reports when the leases of the fenced nodes expire.
+/// FenceResponse reports when the leases of the fenced nodes expire.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct BarResponse {
+pub struct FenceResponse {
     /// The voter's version.
     #[prost(message, optional, tag = "1")]
     pub version: ::core::option::Option<Version>,
     /// One for each node of the request.
     #[prost(message, repeated, tag = "2")]
-    pub remaining: ::prost::alloc::vec::Vec<RemainingGrant>,
+    pub remaining: ::prost::alloc::vec::Vec<RemainingLease>,
 }
-/// RemainingGrant is the remaining duration of the lease that this voter granted to a node.
+/// RemainingLease is the remaining duration of the lease that this voter granted to a node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RemainingGrant {
+pub struct RemainingLease {
     /// The node's name.
     #[prost(string, tag = "1")]
     pub node: ::prost::alloc::string::String,
@@ -1233,7 +1233,7 @@ pub struct FeedState {
     pub database: ::prost::alloc::string::String,
     /// True if the feed is caught up: all changes older than a few seconds have been invalidated.
     #[prost(bool, tag = "2")]
-    pub whole: bool,
+    pub caught_up: bool,
     /// Problems found, with the commands that fix them.
     #[prost(string, repeated, tag = "3")]
     pub findings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -1827,11 +1827,11 @@ pub mod cluster_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Bar asks a voter to fence nodes that an invalidation cannot reach: it stops renewing their leases until they are
-        /// unfenced.
+        /// unfenced. It keeps this name because the previous release calls it.
         pub async fn bar(
             &mut self,
-            request: impl tonic::IntoRequest<super::BarRequest>,
-        ) -> std::result::Result<tonic::Response<super::BarResponse>, tonic::Status> {
+            request: impl tonic::IntoRequest<super::FenceRequest>,
+        ) -> std::result::Result<tonic::Response<super::FenceResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
@@ -2069,11 +2069,11 @@ pub mod cluster_service_server {
             request: tonic::Request<super::PeekRequest>,
         ) -> std::result::Result<tonic::Response<super::PeekResponse>, tonic::Status>;
         /// Bar asks a voter to fence nodes that an invalidation cannot reach: it stops renewing their leases until they are
-        /// unfenced.
+        /// unfenced. It keeps this name because the previous release calls it.
         async fn bar(
             &self,
-            request: tonic::Request<super::BarRequest>,
-        ) -> std::result::Result<tonic::Response<super::BarResponse>, tonic::Status>;
+            request: tonic::Request<super::FenceRequest>,
+        ) -> std::result::Result<tonic::Response<super::FenceResponse>, tonic::Status>;
         /// Announce advertises the caller's current process and address, which apply until the next snapshot.
         async fn announce(
             &self,
@@ -2306,15 +2306,15 @@ pub mod cluster_service_server {
                     struct BarSvc<T: ClusterService>(pub Arc<T>);
                     impl<
                         T: ClusterService,
-                    > tonic::server::UnaryService<super::BarRequest> for BarSvc<T> {
-                        type Response = super::BarResponse;
+                    > tonic::server::UnaryService<super::FenceRequest> for BarSvc<T> {
+                        type Response = super::FenceResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::BarRequest>,
+                            request: tonic::Request<super::FenceRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {

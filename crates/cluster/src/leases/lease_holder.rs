@@ -44,7 +44,7 @@ pub struct HeartbeatPlan {
     /// The version of the view.
     pub version: Version,
     /// The voters, without duplicates.
-    pub grantors: Vec<Member>,
+    pub voters: Vec<Member>,
 }
 
 /// The state of a node's lease.
@@ -384,22 +384,21 @@ impl LeaseHolder {
             return None;
         }
         let view = self.view.as_ref().filter(|view| view.may_keep())?;
-        let mut names: Vec<&String> =
-            view.unsettled().iter().flat_map(|previous| &previous.grantors).collect();
+        let mut names: Vec<&String> = view.unsettled().iter().flat_map(|previous| &previous.voters).collect();
         if let LeaseState::Suspended(suspension) = &self.state {
             names.extend(suspension.witnesses());
         }
         names.sort();
         names.dedup();
         let voters = names.into_iter().filter_map(|name| view.member(name)).cloned().collect();
-        Some(HeartbeatPlan { term: self.term, version: view.version(), grantors: voters })
+        Some(HeartbeatPlan { term: self.term, version: view.version(), voters })
     }
 }
 
 /// Until when these renewals come from a majority of the membership's voters.
 fn majority_until(renewals: &HashMap<String, Instant>, previous: &PreviousMembership) -> Option<Instant> {
     let mut expiries: Vec<Instant> =
-        previous.grantors.iter().filter_map(|voter| renewals.get(voter)).copied().collect();
+        previous.voters.iter().filter_map(|voter| renewals.get(voter)).copied().collect();
     expiries.sort_by(|one, other| other.cmp(one));
     // A membership without voters grants no leases, even if its members may cache entries.
     expiries.get(previous.majority().checked_sub(1)?).copied()

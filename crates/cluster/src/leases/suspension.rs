@@ -162,7 +162,7 @@ impl Suspension {
 
     fn add_view(&mut self, view: &View) {
         for membership in view.unsettled() {
-            self.require(&membership.grantors);
+            self.require(&membership.voters);
         }
         // Their Removes go to each node directly, so no voter logs them.
         if !view.go_processes().is_empty() {

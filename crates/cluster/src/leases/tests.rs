@@ -31,7 +31,7 @@ enum LeaseEvent {
     /// The message that was sent this many messages before the last one arrives.
     DeliverMessage(usize),
     /// A Remove fences the node on the voters whose bits are set.
-    Bar(u8),
+    Fence(u8),
     /// A Remove unfences the node.
     Unfence(usize),
     /// A voter restarts.
@@ -50,7 +50,7 @@ fn step() -> impl Strategy<Value = LeaseEvent> {
     prop_oneof![
         6 => (0..5usize).prop_map(LeaseEvent::SendHeartbeat),
         10 => (0..3usize).prop_map(LeaseEvent::DeliverMessage),
-        2 => any::<u8>().prop_map(LeaseEvent::Bar),
+        2 => any::<u8>().prop_map(LeaseEvent::Fence),
         1 => (0..4usize).prop_map(LeaseEvent::Unfence),
         1 => change,
         4 => (0..400u64).prop_map(LeaseEvent::WaitMillis),
@@ -147,7 +147,7 @@ impl World {
                 let message = self.messages.remove(self.messages.len() - 1 - back);
                 self.deliver(&message);
             }
-            LeaseEvent::Bar(set) => self.fence(set),
+            LeaseEvent::Fence(set) => self.fence(set),
             LeaseEvent::Unfence(at) if at < self.removes.len() => {
                 let remove = self.removes.remove(at);
                 for voter in remove.fenced_by {
@@ -287,7 +287,7 @@ fn a_remove_waits_for_an_earlier_lease_with_a_longer_bound() {
         LeaseEvent::SendHeartbeat(0),
         LeaseEvent::DeliverMessage(0),
         LeaseEvent::DeliverMessage(0),
-        LeaseEvent::Bar(1),
+        LeaseEvent::Fence(1),
         LeaseEvent::WaitMillis(1_100),
     ];
     assert_eq!(run(1, &[TRUE_SPEED; 7], &steps), 1);
@@ -302,7 +302,7 @@ fn a_remove_waits_for_a_longer_lease_of_a_previous_process() {
         LeaseEvent::DeliverMessage(0),
         LeaseEvent::ChangeBound(0, 300),
         LeaseEvent::RestartVoter(0),
-        LeaseEvent::Bar(1),
+        LeaseEvent::Fence(1),
         LeaseEvent::WaitMillis(1_100),
     ];
     assert_eq!(run(1, &[TRUE_SPEED; 7], &steps), 1);
@@ -392,7 +392,7 @@ fn a_lease_lasts_no_longer_than_its_voter_assumes() {
         LeaseEvent::SendHeartbeat(0),
         LeaseEvent::DeliverMessage(0),
         LeaseEvent::DeliverMessage(0),
-        LeaseEvent::Bar(1),
+        LeaseEvent::Fence(1),
         LeaseEvent::WaitMillis(1_100),
     ];
     assert_eq!(run(1, &[TRUE_SPEED; 7], &steps), 1);

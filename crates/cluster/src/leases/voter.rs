@@ -83,7 +83,7 @@ impl Voter {
     ) -> HeartbeatOutcome {
         // The release has overtaken this heartbeat.
         if self.released.get(node) == Some(&boot) {
-            return HeartbeatOutcome::Barred;
+            return HeartbeatOutcome::Fenced;
         }
         let outcome = self.decide(node, version, mine, now);
         if matches!(outcome, HeartbeatOutcome::Granted(_)) {
@@ -135,7 +135,7 @@ impl Voter {
         }
         self.forget_expired(lease_holder, now);
         if rules::must_reject(self.fences.contains_key(lease_holder)) {
-            HeartbeatOutcome::Barred
+            HeartbeatOutcome::Fenced
         } else {
             HeartbeatOutcome::Granted(self.bound)
         }

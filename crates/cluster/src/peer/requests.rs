@@ -339,7 +339,7 @@ pub enum HeartbeatOutcome {
     /// Renewed for this long, the voter's staleness bound, counted from when the heartbeat was *sent*.
     Granted(Duration),
     /// The sender is fenced by a Remove that could not reach it. The voter's earlier renewal no longer counts.
-    Barred,
+    Fenced,
     /// The sender's view is older than the voter's: it must adopt the newer one first.
     Behind,
     /// The voter grants no renewal for at least this long: it has just started, or could not adopt the sender's newer
@@ -347,15 +347,15 @@ pub enum HeartbeatOutcome {
     NotYet(Duration),
 }
 
-/// A request to fence or unfence nodes; see [`crate::peer::Request::Bar`].
+/// A request to fence or unfence nodes; see [`crate::peer::Request::Fence`].
 #[derive(Clone, Debug)]
-pub struct BarRequest {
+pub struct FenceRequest {
     /// The Remove that fences the nodes.
     pub id: RemoveId,
     /// The nodes' names.
     pub nodes: Arc<[String]>,
     /// True to unfence the nodes, for this Remove only.
-    pub lift: bool,
+    pub unfence: bool,
 }
 
 /// See [`crate::peer::Request::KeyValue`].

@@ -107,7 +107,7 @@ pub fn third_owner(
 pub fn has_same_quorums(ledger: &Ledger, members: &[Member], voters: &[String], bound: Duration) -> bool {
     let other = PreviousMembership {
         version: Version::PROVISIONAL,
-        grantors: voters.to_vec(),
+        voters: voters.to_vec(),
         members: members.to_vec(),
     };
     let same_pods =

@@ -153,8 +153,8 @@ impl SettlementTracker {
         }
         let enough = match predecessor {
             _ if former.majority() > 0 => {
-                let late = former.grantors.iter().filter(|name| behind.contains(&name.as_str())).count();
-                former.grantors.len() - late >= former.majority()
+                let late = former.voters.iter().filter(|name| behind.contains(&name.as_str())).count();
+                former.voters.len() - late >= former.majority()
             }
             // Neither membership has voters. After the bound, each node has the newer one or is partitioned.
             Predecessor::WithoutCachingMembers => true,

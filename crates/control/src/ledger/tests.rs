@@ -197,7 +197,7 @@ fn a_snapshot_has_all_previous_memberships_since_the_settled_one() {
     assert_eq!(writer.previous_memberships(), ["3.7 a"]);
     assert!(writer.write_members(&["a", "b", "c"]));
     assert_eq!(writer.previous_memberships(), ["3.7 a", "3.8 ab"]);
-    assert_eq!(writer.0.snapshot.previous_memberships()[1].grantors, ["a"], "with its voters");
+    assert_eq!(writer.0.snapshot.previous_memberships()[1].voters, ["a"], "with its voters");
 
     assert!(
         writer.write(WantedLedger { settled: v(3, 8), ..wanted(&["a", "b", "c"]) }),

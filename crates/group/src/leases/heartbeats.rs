@@ -95,9 +95,9 @@ fn send_heartbeats(groups: &Arc<Groups>, pending: &mut PendingHeartbeats) {
         pending.clear();
         return;
     };
-    pending.retain(|name, _| plan.grantors.iter().any(|voter| voter.name == *name));
+    pending.retain(|name, _| plan.voters.iter().any(|voter| voter.name == *name));
     let term = plan.term;
-    for voter in plan.grantors {
+    for voter in plan.voters {
         if voter.name == view.me() {
             renew_own_lease(groups, view.me(), term, plan.version);
             continue;
@@ -172,7 +172,7 @@ impl<'a> Heartbeat<'a> {
                     leases.confirm_restriction(self.voter, self.term, self.request.report, sent + length);
                 }
             }
-            HeartbeatOutcome::Barred => leases.revoke_lease(self.voter),
+            HeartbeatOutcome::Fenced => leases.revoke_lease(self.voter),
             outcome => tracing::debug!(voter = self.voter, ?outcome, "lease not renewed"),
         }
         Progress::Complete

@@ -43,8 +43,8 @@ async fn is_ruled_out(groups: &Groups, view: &View) -> bool {
     while let Some(voter) = answers.next().await {
         without_renewal.extend(voter);
         let is_blocked = view.unsettled().iter().all(|membership| {
-            let voters = membership.grantors.iter().filter(|voter| without_renewal.contains(voter));
-            !membership.grantors.is_empty() && voters.count() >= membership.blocking()
+            let voters = membership.voters.iter().filter(|voter| without_renewal.contains(voter));
+            !membership.voters.is_empty() && voters.count() >= membership.blocking()
         });
         if is_blocked {
             return true;

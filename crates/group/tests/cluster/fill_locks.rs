@@ -49,7 +49,7 @@ impl Cluster {
     /// Gets a missing key, and returns its fill lock.
     async fn acquire_fill_lock(&self, at: usize, key: &Key) -> FillLock {
         match self.key_value(at).get_or_lock(key, default_deadline()).await.unwrap() {
-            GetOrLock::Turn(lock) => lock,
+            GetOrLock::Lock(lock) => lock,
             GetOrLock::Answer(answer) => panic!("{answer:?}"),
         }
     }
@@ -106,7 +106,7 @@ async fn an_expired_fill_lock_passes_to_the_next_caller() {
     let started = Instant::now();
     let first = cluster.acquire_fill_lock(0, &key).await;
     let second = cluster.acquire_fill_lock(1, &key).await;
-    assert!(started.elapsed() >= first.lapses);
+    assert!(started.elapsed() >= first.expires_in);
     assert_eq!(cluster.fill(2, &other, &second, "of another key").await, Err(FillError::Foreign));
     let garbled = FillLock { token: "garbled".into(), ..second.clone() };
     assert_eq!(cluster.fill(2, &key, &garbled, "of no cluster").await, Err(FillError::Foreign));
@@ -149,7 +149,7 @@ async fn a_late_value_is_stored_unless_the_key_has_changed() {
         let (waited, ()) = futures::join!(waits, fill);
         let answer = cluster.get(1, &key).await;
         if is_changed {
-            assert!(matches!(waited, Ok(GetOrLock::Turn(_))), "{waited:?}");
+            assert!(matches!(waited, Ok(GetOrLock::Lock(_))), "{waited:?}");
             assert_eq!(outcome(answer), Outcome::NotFound);
         } else {
             assert!(matches!(waited, Ok(GetOrLock::Answer(_))), "{waited:?}");

@@ -429,7 +429,7 @@ async fn a_fill_that_a_write_has_outdated_needs_no_memory() {
     forbid_eviction(&cluster);
     let key = key("filled");
     let group = cluster.group(0);
-    let GetOrLock::Turn(turn) =
+    let GetOrLock::Lock(turn) =
         group.key_value().unwrap().get_or_lock(&key, default_deadline()).await.unwrap()
     else {
         panic!("the key is missing");

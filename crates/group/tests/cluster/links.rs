@@ -90,7 +90,7 @@ impl Peers for NetworkPeers {
             if let Some(rejection) = self.rejection(&peer.name, &call) {
                 return rejection;
             }
-            if matches!(call.request, Request::Heartbeat(_) | Request::Bar(_)) {
+            if matches!(call.request, Request::Heartbeat(_) | Request::Fence(_)) {
                 self.exchange_memberships(&peer.name);
             }
             let node = self.network.node(&peer.name);
@@ -149,7 +149,7 @@ fn kinds(request: &Request) -> (Message, Option<Message>) {
         Request::Peek(_) => (Message::Peek, Some(Message::PeekReply)),
         Request::PeekMany(_) => (Message::PeekMany, Some(Message::PeekManyReply)),
         Request::Heartbeat(_) => (Message::Heartbeat, None),
-        Request::Bar(_) => (Message::Fence, None),
+        Request::Fence(_) => (Message::Fence, None),
         Request::KeyValue(_) => (Message::KeyValue, Some(Message::KeyValueReply)),
     }
 }

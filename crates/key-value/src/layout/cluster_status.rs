@@ -108,7 +108,7 @@ impl ClusterStatus {
         let is_running = |voter: &&String| **voter != self.view.me() && !self.not_running.contains(*voter);
         let mut memberships = self.view.unsettled().iter();
         memberships
-            .any(|membership| membership.grantors.iter().filter(is_running).count() < membership.blocking())
+            .any(|membership| membership.voters.iter().filter(is_running).count() < membership.blocking())
     }
 
     /// The silent members that may hold a lease.

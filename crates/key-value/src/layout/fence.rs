@@ -90,7 +90,7 @@ impl Fence {
                 // Under a newer membership, voters that this node does not know may renew the leases.
                 if let Ok(reply) = reply
                     && reply.version <= client.view.version()
-                    && membership.grantors.contains(&voter.name)
+                    && membership.voters.contains(&voter.name)
                 {
                     times.push(reply.answer);
                 }

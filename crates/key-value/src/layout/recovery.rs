@@ -114,7 +114,7 @@ pub(super) fn obstacle(cluster: &ClusterStatus, base: Base<'_>) -> Option<Obstac
 fn has_majority(cluster: &ClusterStatus, membership: &PreviousMembership) -> bool {
     let members: Vec<&str> = lease_holders(&membership.members).collect();
     let accounted_for = members.iter().filter(|name| is_accounted_for(cluster, name)).count();
-    let voters = membership.grantors.iter().filter(|name| !cluster.silent.contains(*name)).count();
+    let voters = membership.voters.iter().filter(|name| !cluster.silent.contains(*name)).count();
     members.is_empty() || (accounted_for * 2 > members.len() && voters >= membership.majority())
 }
 

@@ -57,7 +57,9 @@ pub(super) async fn send(to: &Target<'_>, request: Request) -> Result<Reply, Pee
             to.local.agreement.learn(to.peer, &reply);
             reply
         }
-        Request::Bar(request) => Box::pin(by_method::<wire::BarRequest>(to, &to.link.client, &request)).await,
+        Request::Fence(request) => {
+            Box::pin(by_method::<wire::FenceRequest>(to, &to.link.client, &request)).await
+        }
         Request::Fetch(request) => Box::pin(fetch::fetch(to, &request)).await,
         Request::KeyValue(request) => Box::pin(key_value::send(to, &request)).await,
     }

@@ -1,4 +1,4 @@
-//! The messages for Removes and Sets: purges, stores, heartbeats and fencing (`Bar` on the wire).
+//! The messages for Removes and Sets: purges, stores, heartbeats and fencing.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use groupcache_group::direct::{PlacementId, Restriction, RestrictionReport};
 use groupcache_group::named::GroupName;
 use groupcache_group::peer::{
-    Absent, Answer, Ask, BarRequest, ClientCopies, ClientCopiesRequest, HeartbeatOutcome, HeartbeatReply,
+    Absent, Answer, Ask, ClientCopies, ClientCopiesRequest, FenceRequest, HeartbeatOutcome, HeartbeatReply,
     HeartbeatRequest, KeyPositions, LeaseSecret, LogCursor, LogPage, LoggedPurge, PeerError, PurgeAck,
     PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget, RemoveId, Reply, Request, Resume,
     StoreRequest,
@@ -154,7 +154,7 @@ impl RequestMessage for wire::PurgeRequest {
                 generation: response.generation,
                 marked: response.marked_keys[..].try_into().ok().map(KeyPositions),
                 clients: copies_from_wire(&response),
-                fenced: response.barred,
+                fenced: response.fenced,
             })
         };
         let answer = PurgeAnswer::Purge(PurgeAck { boot: response.boot, outcome });
@@ -226,7 +226,7 @@ fn outcome_to_wire(outcome: PurgeOutcome) -> wire::PurgeResponse {
         PurgeOutcome::Purged(report) => wire::PurgeResponse {
             marked_keys: report.marked.map(|keys| keys.0.to_vec()).unwrap_or_default(),
             generation: report.generation,
-            barred: report.fenced,
+            fenced: report.fenced,
             ..copies_to_wire(report.clients)
         },
         PurgeOutcome::UnknownGroup => wire::PurgeResponse { refused: true, ..Default::default() },
@@ -331,7 +331,7 @@ impl RequestMessage for wire::BeatRequest {
             HeartbeatOutcome::Granted(length) => {
                 beat_response::Outcome::Granted(wire::Granted { for_ms: millis(length) })
             }
-            HeartbeatOutcome::Barred => beat_response::Outcome::Barred(wire::Barred {}),
+            HeartbeatOutcome::Fenced => beat_response::Outcome::Fenced(wire::Fenced {}),
             HeartbeatOutcome::Behind => beat_response::Outcome::Behind(wire::Behind {}),
             HeartbeatOutcome::NotYet(time) => {
                 beat_response::Outcome::Starting(wire::Starting { for_ms: millis(time) })
@@ -353,7 +353,7 @@ impl RequestMessage for wire::BeatRequest {
             Some(Outcome::Granted(granted)) => {
                 HeartbeatOutcome::Granted(Duration::from_millis(granted.for_ms))
             }
-            Some(Outcome::Barred(_)) => HeartbeatOutcome::Barred,
+            Some(Outcome::Fenced(_)) => HeartbeatOutcome::Fenced,
             Some(Outcome::Behind(_)) => HeartbeatOutcome::Behind,
             Some(Outcome::Starting(starting)) => {
                 HeartbeatOutcome::NotYet(Duration::from_millis(starting.for_ms))
@@ -415,29 +415,29 @@ fn page_from_wire(page: wire::LogPage) -> Option<LogPage> {
     Some(LogPage { purges, end, latest: page.latest })
 }
 
-impl RequestMessage for wire::BarRequest {
-    type Request = BarRequest;
-    type Answer = wire::BarResponse;
+impl RequestMessage for wire::FenceRequest {
+    type Request = FenceRequest;
+    type Answer = wire::FenceResponse;
 
-    fn new(Head { caller, .. }: Head, request: &BarRequest, _: Instant) -> Self {
+    fn new(Head { caller, .. }: Head, request: &FenceRequest, _: Instant) -> Self {
         let nodes = request.nodes.to_vec();
-        let unfence = request.lift;
-        wire::BarRequest { caller, purge_id: request.id.0, nodes, lift: unfence }
+        wire::FenceRequest { caller, purge_id: request.id.0, nodes, unfence: request.unfence }
     }
 
-    fn into_request(self, _: Instant) -> Result<(Head, BarRequest), Status> {
+    fn into_request(self, _: Instant) -> Result<(Head, FenceRequest), Status> {
         check_count(self.nodes.len(), MAX_MEMBERS, "nodes")?;
-        let request = BarRequest { id: RemoveId(self.purge_id), nodes: self.nodes.into(), lift: self.lift };
+        let request =
+            FenceRequest { id: RemoveId(self.purge_id), nodes: self.nodes.into(), unfence: self.unfence };
         Ok((Head { caller: self.caller, group: String::new(), deadline_ms: None }, request))
     }
 
     /// The caller of this method adds the names of the nodes.
-    fn new_answer(Reply { version, answer }: Reply<Duration>, _: Instant) -> wire::BarResponse {
-        let remaining = wire::RemainingGrant { node: String::new(), remaining_ms: millis(answer) };
-        wire::BarResponse { version: Some(convert::version_to_wire(version)), remaining: vec![remaining] }
+    fn new_answer(Reply { version, answer }: Reply<Duration>, _: Instant) -> wire::FenceResponse {
+        let remaining = wire::RemainingLease { node: String::new(), remaining_ms: millis(answer) };
+        wire::FenceResponse { version: Some(convert::version_to_wire(version)), remaining: vec![remaining] }
     }
 
-    fn read_answer(answer: wire::BarResponse, _: Instant) -> Option<Reply<Duration>> {
+    fn read_answer(answer: wire::FenceResponse, _: Instant) -> Option<Reply<Duration>> {
         let remaining = answer.remaining.iter().map(|one| one.remaining_ms).max().unwrap_or(0);
         // The message rounds the time down, so add a millisecond to be safe.
         let remaining = Duration::from_millis(remaining.saturating_add(1));

@@ -190,7 +190,7 @@ mod tests {
     fn a_new_process_uses_the_newest_different_ring_of_the_snapshot() {
         let previous = |sequence, states: &[(&str, State)]| PreviousMembership {
             version: Version::new(1, sequence),
-            grantors: Vec::new(),
+            voters: Vec::new(),
             members: members(states),
         };
         let previous_memberships = vec![previous(1, &[B]), previous(2, &[B, C]), previous(3, &[A, B, C])];

@@ -29,7 +29,7 @@ pub(super) fn changes_followed(facts: &Facts<'_>) -> Option<Finding> {
         let Some(report) = facts.reports.get(&endpoint.pod_uid) else { continue };
         for (database, feed) in &report.feeds {
             let reported = feeds.entry(database).or_default();
-            reported.behind.extend((!feed.whole).then_some(endpoint.name.as_str()));
+            reported.behind.extend((!feed.caught_up).then_some(endpoint.name.as_str()));
             reported.findings.extend(feed.findings.iter().map(String::as_str));
         }
     }

@@ -101,7 +101,7 @@ impl World {
     fn status(&self) -> CacheClusterStatus {
         let previous = |n: usize| PreviousMembership {
             version: Version::new(self.settled.epoch, n as u64),
-            grantors: Vec::new(),
+            voters: Vec::new(),
             members: self.members.clone(),
         };
         let snapshot = Snapshot::new("uid", V, self.settled, self.voters.clone(), self.members.clone())

@@ -46,7 +46,7 @@ impl World {
         let settled = if settled == 0 { Version::PROVISIONAL } else { v(settled) };
         let previous_memberships = earlier.iter().map(|(version, of, voters)| PreviousMembership {
             version: v(*version),
-            grantors: names(voters),
+            voters: names(voters),
             members: members(of),
         });
         let snapshot = Snapshot::new("uid", v(version), settled, names(voters), members(of))

@@ -162,7 +162,7 @@ impl Removal {
         }
         if first.is_complete() {
             *was_delayed |= first.has_skipped;
-            scope.cache.count_many(Count::RemovesBarred, u64::from(first.has_skipped));
+            scope.cache.count_many(Count::RemovesAfterFencing, u64::from(first.has_skipped));
             return Ok(());
         }
         if Instant::now() >= scope.deadline {
@@ -191,7 +191,7 @@ impl Removal {
             if scope.are_blocked(&unreachable, |voter| {
                 fences.has_waited_for(voter) && second.confirms(voter, &unreachable)
             }) {
-                scope.cache.count_many(Count::RemovesBarred, u64::from(!unreachable.is_empty()));
+                scope.cache.count_many(Count::RemovesAfterFencing, u64::from(!unreachable.is_empty()));
                 return Ok(());
             }
             // Either a voter has lost its fence, or newer memberships are in effect. The latter needs more voters, so

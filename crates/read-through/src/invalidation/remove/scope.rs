@@ -63,7 +63,7 @@ impl Scope {
         self.in_effect
             .previous_memberships
             .iter()
-            .flat_map(|previous| &previous.grantors)
+            .flat_map(|previous| &previous.voters)
             .any(|voter| voter == node)
     }
 
@@ -119,11 +119,9 @@ impl Scope {
         unreachable.is_empty()
             || self.in_effect.previous_memberships.iter().filter(|previous| self.is_in_effect(previous)).all(
                 |previous| {
-                    let fences = previous
-                        .grantors
-                        .iter()
-                        .filter(|voter| holds(voter) && !unreachable.contains(*voter));
-                    !previous.grantors.is_empty() && fences.count() >= previous.blocking()
+                    let fences =
+                        previous.voters.iter().filter(|voter| holds(voter) && !unreachable.contains(*voter));
+                    !previous.voters.is_empty() && fences.count() >= previous.blocking()
                 },
             )
     }

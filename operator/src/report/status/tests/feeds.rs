@@ -8,9 +8,9 @@ use super::*;
 fn a_feed_that_is_not_caught_up_is_named_with_its_nodes_and_the_fix() {
     let world = |at: &[(&str, bool, &[&str])]| {
         World::healthy().with(|w| {
-            for (node, whole, findings) in at {
+            for (node, caught_up, findings) in at {
                 let findings = findings.iter().map(|finding| (*finding).to_owned()).collect();
-                w.report(node).feeds.insert("shop".into(), FeedReport { whole: *whole, findings });
+                w.report(node).feeds.insert("shop".into(), FeedReport { caught_up: *caught_up, findings });
             }
         })
     };
@@ -20,8 +20,8 @@ fn a_feed_that_is_not_caught_up_is_named_with_its_nodes_and_the_fix() {
         found.map(|condition| format!("{} {}: {}", condition.status, condition.reason, condition.message))
     };
     assert_eq!(condition(&World::healthy()), None);
-    let whole = world(&[("c-0", true, &[]), ("c-1", true, &[])]);
-    assert_eq!(condition(&whole).as_deref(), Some("True Following: all change feeds are caught up"));
+    let caught_up = world(&[("c-0", true, &[]), ("c-1", true, &[])]);
+    assert_eq!(condition(&caught_up).as_deref(), Some("True Following: all change feeds are caught up"));
     let advice = "run: alter table users replica identity full";
     let incomplete = world(&[("c-0", true, &[advice]), ("c-1", true, &[])]);
     assert_eq!(condition(&incomplete), Some(format!("True SetupIncomplete: shop: {advice}")));

@@ -235,7 +235,7 @@ impl Network {
                     format!("{}{}{}", member.name, &member.state.as_str()[..1], &member.pod_uid[..3])
                 });
                 let members = members.collect::<Vec<_>>().join(" ");
-                format!("{} of {members}, voters {}", previous.version, previous.grantors.join(" "))
+                format!("{} of {members}, voters {}", previous.version, previous.voters.join(" "))
             };
             let ring = self.ring(*port).map(|ring| {
                 let previous_memberships: Vec<String> =
