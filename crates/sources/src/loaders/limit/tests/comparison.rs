@@ -152,7 +152,7 @@ async fn a_source_that_is_slower_for_good_after_a_hang_is_soon_used_in_full() {
 /// callers, and sends about 800 loads in vain.
 #[tokio::test(start_paused = true)]
 async fn a_small_source_serves_nearly_its_capacity_and_works_little_in_vain() {
-    // The last two numbers are the callers served and the loads in vain with release 0.4, on average over the seeds.
+    // The last two numbers are the callers served and the loads in vain of the baseline, on average over the seeds.
     let cases: [(usize, usize, Cost, usize, usize); 5] = [
         (1, 1, |_| 25, 1_200, 73),
         (3, 4, |_| 100, 1_141, 125),

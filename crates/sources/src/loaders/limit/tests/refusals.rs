@@ -111,7 +111,8 @@ async fn timeouts_lower_the_limit_while_a_tenant_is_refused() {
 /// Each source can answer 40 loads a second, and is asked for 80 from a cold start.
 #[tokio::test(start_paused = true)]
 async fn overloaded_sources_refuse_no_more_loads_in_total_than_if_every_refusal_counted() {
-    // The last two numbers are the callers served and the loads refused with release 0.5, on average over the seeds.
+    // The last two numbers are the callers served and the loads refused if every refusal lowers the limit, on
+    // average over the seeds.
     let cases: [(usize, Cost, Refuses, usize, usize); 6] = [
         (1, |random| 50 + random, Refuses::BeyondConcurrency(4), 2_200, 971),
         (1, |random| 350 + random, Refuses::BeyondConcurrency(16), 2_440, 380),
