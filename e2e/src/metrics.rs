@@ -1,14 +1,13 @@
-//! Reads the metrics of a node, and sums their series.
+//! The sums of a node's metrics that scenarios ask for. A missing series is an error.
 
 use std::net::SocketAddr;
 
-use anyhow::{Result, ensure};
-
-use crate::http;
+use anyhow::{Context, Result};
+use groupcache_launcher::metrics;
 
 /// The metrics of a node at one moment.
 #[derive(Debug)]
-pub struct Metrics(String);
+pub struct Metrics(metrics::Metrics);
 
 impl Metrics {
     /// Reads them from an admin port.
@@ -16,7 +15,7 @@ impl Metrics {
     /// # Errors
     /// When the node does not respond.
     pub fn at(admin: SocketAddr) -> Result<Self> {
-        Ok(Metrics(http::send("GET", admin, "/metrics")?.body))
+        metrics::Metrics::read([admin]).map(Metrics)
     }
 
     /// The sum of the series of `groupcache_NAME` whose labels contain this text.
@@ -24,13 +23,8 @@ impl Metrics {
     /// # Errors
     /// When there is no such series.
     pub fn sum(&self, name: &str, label: &str) -> Result<f64> {
-        let prefix = format!("groupcache_{name}");
-        let series = self.0.lines().filter_map(|line| line.strip_prefix(&prefix)?.rsplit_once(' '));
-        let series = series.filter(|(labels, _)| labels.is_empty() || labels.starts_with('{'));
-        let values: Vec<&str> =
-            series.filter(|(labels, _)| labels.contains(label)).map(|(_, value)| value).collect();
-        ensure!(!values.is_empty(), "there is no {name} with {label:?}");
-        values.into_iter().map(|value| Ok(value.parse::<f64>()?)).sum()
+        let sum = self.0.sum(&format!("groupcache_{name}"), &[label]);
+        sum.with_context(|| format!("there is no {name} with {label:?}"))
     }
 
     /// The sum of one group's series.

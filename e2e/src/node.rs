@@ -7,6 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use groupcache_launcher::metrics::Metrics;
 use groupcache_launcher::node::Ports;
 use groupcache_launcher::ports;
 use groupcache_proxy::Proxy;
@@ -505,11 +506,7 @@ impl Node {
     /// # Errors
     /// When the node does not respond.
     pub fn metric(&self, name: &str) -> Result<Option<f64>> {
-        let text = http::send("GET", self.ports.admin, "/metrics")?.body;
-        // A series without labels may have braces or not.
-        let line =
-            text.lines().find_map(|line| line.strip_prefix(name)?.trim_start_matches("{}").strip_prefix(' '));
-        Ok(line.and_then(|value| value.trim().parse().ok()))
+        Ok(Metrics::read([self.ports.admin])?.get(name))
     }
 
     /// The process.

@@ -1,10 +1,11 @@
 //! A minimal Redis client for scenarios.
 
-use std::io::{self, BufRead, BufReader, Write};
+use std::io::{self, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use groupcache_launcher::redis::{command, read_reply};
 
 use crate::client_secret;
 
@@ -53,23 +54,14 @@ impl Connection {
     /// # Errors
     /// When the connection fails.
     pub fn send(&mut self, words: &[&str]) -> io::Result<()> {
-        let encoded: String = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
-        self.0.get_mut().write_all(format!("*{}\r\n{encoded}", words.len()).as_bytes())
+        self.0.get_mut().write_all(&command(words))
     }
 
-    /// The first line of the next reply, such as `+OK`, `:1` or `$-1`. A string of one line is returned as `=` and its
-    /// text.
+    /// The next reply, in the form of [`read_reply`].
     ///
     /// # Errors
     /// When the connection fails, or there is no reply in time.
     pub fn reply(&mut self) -> io::Result<String> {
-        let first = self.line()?;
-        if first.starts_with('$') && first != "$-1" { Ok(format!("={}", self.line()?)) } else { Ok(first) }
-    }
-
-    fn line(&mut self) -> io::Result<String> {
-        let mut line = String::new();
-        self.0.read_line(&mut line)?;
-        line.strip_suffix("\r\n").map(str::to_owned).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+        read_reply(&mut self.0)
     }
 }

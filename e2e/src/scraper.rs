@@ -10,6 +10,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use groupcache_launcher::metrics::Metrics;
 
 use crate::cluster_network::ClusterNetwork;
 use crate::fleet::{Fleet, PodAddresses};
@@ -25,9 +26,6 @@ const ADMIN_PORT: u16 = 9090;
 /// Parts of the names of metrics that change all the time, without relation to the ring. The log leaves them out.
 const UNRELATED: [&str; 4] = ["_bucket", "_seconds", "peer_requests", "connections"];
 
-/// The series of a node and their values.
-type Page = BTreeMap<String, u64>;
-
 /// Reads the metrics until it is dropped.
 #[derive(Debug)]
 pub struct MetricsScraper {
@@ -39,7 +37,7 @@ pub struct MetricsScraper {
 struct ScraperState {
     stopped: AtomicBool,
     /// The last metrics of each pod, by its UID.
-    pages: Mutex<BTreeMap<String, Page>>,
+    pages: Mutex<BTreeMap<String, Metrics>>,
 }
 
 impl MetricsScraper {
@@ -63,13 +61,13 @@ impl MetricsScraper {
     /// The sum of this metric over all pods, for series with these labels, such as `group="unicode"`.
     #[must_use]
     pub fn sum(&self, name: &str, labels: &[&str]) -> u64 {
-        self.shared.pages().values().map(|page| sum_of(page, name, labels)).sum()
+        self.shared.pages().values().filter_map(|page| page.sum(name, labels)).sum::<f64>() as u64
     }
 
     /// Like [`MetricsScraper::sum`], for one pod.
     #[must_use]
     pub fn of(&self, uid: &str, name: &str, labels: &[&str]) -> u64 {
-        self.shared.pages().get(uid).map_or(0, |page| sum_of(page, name, labels))
+        self.shared.pages().get(uid).and_then(|page| page.sum(name, labels)).unwrap_or_default() as u64
     }
 }
 
@@ -83,7 +81,7 @@ impl Drop for MetricsScraper {
 }
 
 impl ScraperState {
-    fn pages(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Page>> {
+    fn pages(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Metrics>> {
         self.pages.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -99,7 +97,7 @@ impl ScraperState {
         for pod in pod_addresses.newest() {
             let admin = SocketAddr::new(pod.address, ADMIN_PORT);
             let Ok(response) = http::get_within(admin, "/metrics", READ_LIMIT) else { continue };
-            let page = read(&response.body);
+            let page = Metrics::parse(&response.body);
             let before = self.pages().insert(pod.uid.clone(), page.clone()).unwrap_or_default();
             let changes = changes(&before, &page);
             if !changes.is_empty() {
@@ -111,55 +109,26 @@ impl ScraperState {
     }
 }
 
-fn sum_of(page: &Page, name: &str, labels: &[&str]) -> u64 {
-    let matching = page.iter().filter(|(series, _)| {
-        let (its_name, its_labels) = series.split_once('{').unwrap_or((series, ""));
-        its_name == name && labels.iter().all(|label| its_labels.contains(label))
-    });
-    matching.map(|(_, value)| value).sum()
-}
-
-/// The integers among the metrics whose names begin with `groupcache_`.
-fn read(page: &str) -> Page {
-    let lines = page.lines().filter(|line| line.starts_with("groupcache_"));
-    let values = lines.filter_map(|line| {
-        let (series, value) = line.rsplit_once(' ')?;
-        Some((series.to_owned(), value.parse::<f64>().ok()? as u64))
-    });
-    values.collect()
-}
-
-fn changes(before: &Page, now: &Page) -> Vec<String> {
-    let related = now.iter().filter(|(series, _)| UNRELATED.iter().all(|part| !series.contains(part)));
-    let changed = related.filter_map(|(series, value)| {
-        let was = before.get(series).copied().unwrap_or(0);
-        (was != *value).then(|| format!("{series} {was}->{value}"))
-    });
-    changed.collect()
+fn changes(before: &Metrics, now: &Metrics) -> Vec<String> {
+    let before: BTreeMap<&str, f64> = before.iter().collect();
+    let mut changes = Vec::new();
+    for (series, value) in now.iter().filter(|(series, _)| series.starts_with("groupcache_")) {
+        let was = before.get(series).copied().unwrap_or_default();
+        if was != value && UNRELATED.iter().all(|part| !series.contains(part)) {
+            changes.push(format!("{series} {was}->{value}"));
+        }
+    }
+    changes
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const PAGE: &str = "# HELP x\ngroupcache_gets_total{group=\"a\",result=\"main\"} 3\n\
-        groupcache_gets_total{group=\"a\",result=\"hot\"} 4\ngroupcache_gets_total{group=\"b\",result=\"hot\"} 5\n\
-        groupcache_ready 1\nother 7\n";
-
-    #[test]
-    fn series_are_summed_by_name_and_labels() {
-        let page = read(PAGE);
-
-        assert_eq!(sum_of(&page, "groupcache_gets_total", &["group=\"a\""]), 7);
-        assert_eq!(sum_of(&page, "groupcache_gets_total", &["result=\"hot\""]), 9);
-        assert_eq!(sum_of(&page, "groupcache_ready", &[]), 1);
-        assert_eq!(sum_of(&page, "groupcache_gets", &[]), 0);
-    }
-
     #[test]
     fn the_log_has_only_series_that_changed() {
-        let before = read("groupcache_a 1\ngroupcache_b 2\n");
-        let now = read("groupcache_a 1\ngroupcache_b 5\n");
+        let before = Metrics::parse("groupcache_a 1\ngroupcache_b 2\n");
+        let now = Metrics::parse("groupcache_a 1\ngroupcache_b 5\n");
 
         assert_eq!(changes(&before, &now), ["groupcache_b 2->5"]);
     }

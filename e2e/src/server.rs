@@ -1,20 +1,20 @@
 //! Runs servers in the background for the length of a test.
 
+use std::fs;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
-use std::{fs, thread};
+use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, anyhow};
 use groupcache_launcher::node::{Ports, member_flags};
 use groupcache_launcher::process::Process;
+use groupcache_launcher::wait::Wait;
 use groupcache_tools::run;
 use tempfile::NamedTempFile;
 
 use crate::signal;
 
 /// Long enough for an emulated process on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(120);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const WAIT: Wait = Wait { limit: Duration::from_secs(120), pause: Duration::from_millis(200) };
 
 /// A running process, killed on drop.
 pub struct Server {
@@ -42,22 +42,18 @@ impl Server {
 
     /// Repeats `attempt` until it succeeds. Fails with the end of the server's log if it exits or time runs out.
     pub fn wait_until<T>(&mut self, what: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-        let started = Instant::now();
-        loop {
-            let error = match attempt() {
-                Ok(value) => return Ok(value),
-                Err(error) => error,
-            };
-            let exit = self.process.child.try_wait()?;
-            if exit.is_some() || started.elapsed() > TIMEOUT {
-                let state = exit.map_or("is running".to_owned(), |status| format!("ended ({status})"));
-                bail!(
-                    "waiting for {what}: {error:#}\nThe server {state}:\n{}",
-                    run::last_lines(self.log.path(), 20)
-                );
+        let outcome = WAIT.until(what, || {
+            let result = attempt();
+            match self.process.child.try_wait()? {
+                Some(status) => {
+                    Ok(result.with_context(|| format!("waiting for {what}: the server ended ({status})")))
+                }
+                None => result.map(Ok),
             }
-            thread::sleep(POLL_INTERVAL);
-        }
+        });
+        outcome.and_then(|result| result).map_err(|error| {
+            anyhow!("{error:#}\nThe server's log:\n{}", run::last_lines(self.log.path(), 20))
+        })
     }
 }
 

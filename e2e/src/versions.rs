@@ -9,6 +9,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use groupcache_launcher::metrics::Metrics;
 use serde_json::Value;
 
 use crate::cachecluster::NAME;
@@ -172,11 +173,8 @@ impl Observations {
 
 /// The version in a node's metrics.
 fn in_metrics(page: &str) -> Option<Version> {
-    let gauge = |name: &str| {
-        let line =
-            page.lines().find_map(|line| line.strip_prefix(name)?.trim_start_matches("{}").strip_prefix(' '));
-        line?.trim().parse::<f64>().ok().map(|number| number as u64)
-    };
+    let metrics = Metrics::parse(page);
+    let gauge = |name| metrics.get(name).map(|value| value as u64);
     Some(Version { epoch: gauge("groupcache_view_epoch")?, sequence: gauge("groupcache_view_sequence")? })
 }
 

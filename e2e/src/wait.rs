@@ -1,10 +1,10 @@
-//! Polls until a condition holds. On a timeout, the error includes the last state.
+//! The scenarios' wait for a condition, whose interval is the same in the whole process.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
+use groupcache_launcher::wait::Wait;
 
 /// The default time between two checks, in milliseconds. A check costs a process (kubectl) or a request, and most
 /// states take longer to reach.
@@ -22,41 +22,6 @@ pub fn set_check_interval(pause: Duration) {
 ///
 /// # Errors
 /// After `limit`, with the last state.
-pub fn until<T>(what: &str, limit: Duration, mut check: impl FnMut() -> Result<T>) -> Result<T> {
-    let started = Instant::now();
-    loop {
-        let last = match check() {
-            Ok(value) => return Ok(value),
-            Err(last) => last,
-        };
-        if started.elapsed() >= limit {
-            bail!("waited {} s for {what}; the last state: {last:#}", limit.as_secs());
-        }
-        // A pause between two checks, not a fixed wait.
-        thread::sleep(Duration::from_millis(PAUSE.load(Ordering::Relaxed)));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use anyhow::ensure;
-
-    use super::*;
-
-    #[test]
-    fn a_state_that_is_reached_is_returned() {
-        let mut checks = 0;
-        let check = || {
-            checks += 1;
-            ensure!(checks == 3, "{checks}");
-            Ok(checks)
-        };
-        assert_eq!(until("three", Duration::from_secs(5), check).unwrap(), 3);
-    }
-
-    #[test]
-    fn a_state_that_is_never_reached_is_an_error_with_the_last_state() {
-        let error = until::<()>("the end", Duration::ZERO, || bail!("still running")).unwrap_err();
-        assert!(error.to_string().contains("the end; the last state: still running"), "{error}");
-    }
+pub fn until<T>(what: &str, limit: Duration, check: impl FnMut() -> Result<T>) -> Result<T> {
+    Wait { limit, pause: Duration::from_millis(PAUSE.load(Ordering::Relaxed)) }.until(what, check)
 }

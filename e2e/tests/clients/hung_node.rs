@@ -4,6 +4,7 @@
 //! they print a line with its value or its error.
 
 use std::io::{BufRead, BufReader, Write};
+use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
@@ -12,6 +13,7 @@ use std::{panic, thread};
 use anyhow::{Context, Result, ensure};
 use groupcache_e2e::server::{self, Node, curl};
 use groupcache_e2e::settings;
+use groupcache_launcher::metrics::Metrics;
 use groupcache_launcher::process::Process;
 
 use crate::built_examples::Examples;
@@ -118,20 +120,11 @@ fn take_token(url: &str) -> Result<String> {
 }
 
 fn data_connections(node: &Node) -> Result<u64> {
-    counter(&metrics_url(node), "groupcache_connections_total{port=\"data\"}")
+    counter(node.ports.admin, "groupcache_connections_total", &["port=\"data\""])
 }
 
-fn metrics_url(node: &Node) -> String {
-    format!("http://{}/metrics", node.ports.admin)
-}
-
-/// The sum of the series that start with this text.
-fn counter(url: &str, series: &str) -> Result<u64> {
-    let mut sum = 0;
-    for line in curl(&[url])?.lines().filter(|line| line.starts_with(series)) {
-        sum += line.rsplit(' ').next().unwrap_or_default().parse::<u64>()?;
-    }
-    Ok(sum)
+fn counter(admin: SocketAddr, name: &str, labels: &[&str]) -> Result<u64> {
+    Ok(Metrics::read([admin])?.sum(name, labels).unwrap_or_default() as u64)
 }
 
 /// The clients in one language.
@@ -191,8 +184,8 @@ struct Client {
 impl Client {
     /// Starts the program, and waits until it sends calls to this node.
     fn connect(command: &mut Command, node: &mut Node) -> Result<Self> {
-        let metrics = metrics_url(node);
-        let gets = || counter(&metrics, "groupcache_gets_total{");
+        let admin = node.ports.admin;
+        let gets = || counter(admin, "groupcache_gets_total", &[]);
         let before = gets()?;
         let mut process = Process::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
         let output = process.child.stdout.take().context("the program has no output")?;

@@ -10,14 +10,15 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use groupcache_e2e::fault::Fault;
 use groupcache_e2e::full_group::{Application, PAGE_BYTES, page};
 use groupcache_e2e::key_value::{Copies, Fullness, Group, Setup, redis_ports, wait_until_healed};
 use groupcache_e2e::lan::Lan;
+use groupcache_e2e::metrics::Metrics;
 use groupcache_e2e::node::{Discovery, Node, Nodes};
 use groupcache_e2e::scenario::Scenario;
-use groupcache_e2e::{http, ports, program, settings, wait};
+use groupcache_e2e::{ports, program, settings, wait};
 use serde_json::json;
 
 use crate::key_value::LIMIT;
@@ -52,11 +53,9 @@ fn wait_for_two_copies(nodes: &[Node], entries: usize) -> Result<()> {
 
 /// Waits until a node reports that replicas are missing, or that none is.
 fn wait_for_report(node: SocketAddr, are_missing: bool) -> Result<()> {
-    let series = format!("groupcache_key_value_missing_replicas{{group=\"{}\"}} ", EVICTING.name);
-    wait::until(&format!("a change of {series}"), LIMIT, || {
-        let metrics = http::send("GET", node, "/metrics")?.body;
-        let value = metrics.lines().find_map(|line| line.strip_prefix(&series)).context("it is missing")?;
-        ensure!((value.parse::<f64>()? > 0.0) == are_missing, "{value}");
+    wait::until("a change of the missing replicas", LIMIT, || {
+        let missing = Metrics::at(node)?.of_group("key_value_missing_replicas", EVICTING.name)?;
+        ensure!((missing > 0.0) == are_missing, "{missing}");
         Ok(())
     })
 }
