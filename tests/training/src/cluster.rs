@@ -3,23 +3,25 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use groupcache_launcher::metrics::Metrics;
 use groupcache_launcher::node::{Ports, member_flags};
 use groupcache_launcher::process::Process;
+use groupcache_launcher::wait::Wait;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tempfile::TempDir;
 
 use crate::groups;
-use crate::metrics::Metrics;
 use crate::security::{Security, TOKEN_NAME};
 use crate::source::Source;
 
 /// How long anything may take to happen, on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(300);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// It blocks only the main thread, on which no other task runs.
+const WAIT: Wait = Wait { limit: PATIENCE, pause: Duration::from_millis(200) };
 
 pub(crate) const ZONES: [&str; 3] = ["east", "west", "north"];
 
@@ -43,7 +45,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Starts the nodes, and waits until they serve.
-    pub(crate) async fn start(binary: &Path, setup: Setup, size: usize, source: &Source) -> Result<Self> {
+    pub(crate) fn start(binary: &Path, setup: Setup, size: usize, source: &Source) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let mut spec = json!({
             "resources": {"limits": {"memory": "512Mi"}},
@@ -70,19 +72,19 @@ impl Cluster {
             folder,
         };
         for ports in cluster.ports.clone() {
-            cluster.start_node(ports).await?;
+            cluster.start_node(ports)?;
         }
-        cluster.wait_for("groupcache_ready").await?;
-        cluster.wait_for("groupcache_serving_copies").await?;
+        cluster.wait_for("groupcache_ready")?;
+        cluster.wait_for("groupcache_serving_copies")?;
         Ok(cluster)
     }
 
     /// Starts one more node, which joins a secure cluster.
-    pub(crate) async fn add_node(&mut self) -> Result<()> {
-        self.start_node(Ports::free()?).await
+    pub(crate) fn add_node(&mut self) -> Result<()> {
+        self.start_node(Ports::free()?)
     }
 
-    async fn start_node(&mut self, ports: Ports) -> Result<()> {
+    fn start_node(&mut self, ports: Ports) -> Result<()> {
         let index = self.nodes.len();
         let config = Path::new("spec.json");
         let mut command = Command::new(&self.binary);
@@ -97,47 +99,37 @@ impl Cluster {
             command.args(member_flags(&self.ports, index, config));
         }
         let mut process = Process::start(&mut command)?;
-        let started = Instant::now();
-        while Metrics::read([ports.admin]).await.is_err() {
-            ensure!(process.child.try_wait()?.is_none(), "a node has exited; its error is above");
-            pause(started, "a node to listen").await?;
-        }
+        let exit = WAIT.until("a node to listen", || match process.child.try_wait()? {
+            Some(status) => Ok(Some(status)),
+            None => Metrics::read([ports.admin]).map(|_| None),
+        })?;
+        ensure!(exit.is_none(), "a node has exited; its error is above");
         self.nodes.push((ports, process));
         Ok(())
     }
 
-    pub(crate) async fn metrics(&self) -> Result<Metrics> {
-        Metrics::read(self.nodes.iter().map(|(ports, _)| ports.admin)).await
+    pub(crate) fn metrics(&self) -> Result<Metrics> {
+        Metrics::read(self.nodes.iter().map(|(ports, _)| ports.admin))
     }
 
     /// Waits until a gauge is 1 on every node.
-    pub(crate) async fn wait_for(&self, gauge: &str) -> Result<()> {
-        let started = Instant::now();
-        while self.metrics().await?.sum(gauge) < self.nodes.len() as f64 {
-            pause(started, gauge).await?;
-        }
-        Ok(())
+    pub(crate) fn wait_for(&self, gauge: &str) -> Result<()> {
+        WAIT.until(gauge, || {
+            let sum = self.metrics()?.sum(gauge, &[]).unwrap_or_default();
+            ensure!(sum >= self.nodes.len() as f64, "it is 1 on {sum} nodes");
+            Ok(())
+        })
     }
 
     /// Shuts the nodes down gracefully, because a killed process writes no profile.
-    pub(crate) async fn stop(mut self) -> Result<()> {
+    pub(crate) fn stop(mut self) -> Result<()> {
         for (_, process) in &self.nodes {
             kill_process(Pid::from_child(&process.child), Signal::TERM)?;
         }
-        let started = Instant::now();
         for (_, process) in &mut self.nodes {
-            while process.child.try_wait()?.is_none() {
-                pause(started, "a node to exit").await?;
-            }
-            let status = process.child.wait()?;
+            let status = WAIT.until("a node to exit", || process.child.try_wait()?.context("it runs"))?;
             ensure!(status.success(), "a node has not shut down gracefully: {status}");
         }
         Ok(())
     }
-}
-
-async fn pause(started: Instant, awaited: &str) -> Result<()> {
-    ensure!(started.elapsed() < PATIENCE, "waited {PATIENCE:?} for {awaited}");
-    tokio::time::sleep(POLL_INTERVAL).await;
-    Ok(())
 }

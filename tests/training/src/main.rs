@@ -6,7 +6,6 @@ mod call;
 mod cluster;
 mod connection;
 mod groups;
-mod metrics;
 mod phases;
 mod security;
 mod source;
@@ -26,26 +25,26 @@ async fn main() -> Result<()> {
     let node = PathBuf::from(env::args_os().nth(1).context("usage: groupcache-training NODE_BINARY")?);
     let source = Source::start()?;
     // It starts first, because it allows direct writes only after a minute.
-    let mut secure = Cluster::start(&node, Setup::Secure, 5, &source).await?;
+    let mut secure = Cluster::start(&node, Setup::Secure, 5, &source)?;
 
     for size in [1, 3] {
-        let cluster = Cluster::start(&node, Setup::Plain, size, &source).await?;
+        let cluster = Cluster::start(&node, Setup::Plain, size, &source)?;
         for phase in EVERYWHERE {
             traffic::run(phase, &cluster).await?;
         }
         if size == 1 {
             traffic::run(&OVERLOAD, &cluster).await?;
         }
-        cluster.stop().await?;
+        cluster.stop()?;
     }
 
-    secure.wait_for("groupcache_direct_writes").await?;
+    secure.wait_for("groupcache_direct_writes")?;
     traffic::run(&DIRECT_WRITES, &secure).await?;
     for phase in EVERYWHERE {
         traffic::run(phase, &secure).await?;
     }
-    let before = secure.metrics().await?;
-    secure.add_node().await?;
+    let before = secure.metrics()?;
+    secure.add_node()?;
     traffic::run_since(&before, &HANDOFF, &secure).await?;
-    secure.stop().await
+    secure.stop()
 }

@@ -26,7 +26,7 @@ pub(crate) struct Phase {
     pub(crate) timeout: Duration,
     /// The share of the calls that may fail.
     pub(crate) max_failures: f64,
-    /// The metrics that must rise, in the form of [`crate::metrics::Metrics::sum`].
+    /// The metrics that must rise, each as a name and some label values: `groupcache_gets_total rows main`.
     pub(crate) rising: &'static [&'static str],
     /// The same, if the cluster has several nodes.
     pub(crate) rising_with_peers: &'static [&'static str],

@@ -3,20 +3,20 @@
 use std::time::Instant;
 
 use anyhow::{Context, Error, Result, ensure};
+use groupcache_launcher::metrics::Metrics;
 use rand::seq::IndexedRandom;
 use tokio::task::JoinSet;
 
 use crate::call::Call;
 use crate::cluster::{Cluster, PATIENCE};
 use crate::connection::{Connection, Protocol};
-use crate::metrics::Metrics;
 use crate::phases::Phase;
 
 const MAX_PIPELINE: usize = 32;
 
 /// Runs a phase, and repeats it until its metrics have risen.
 pub(crate) async fn run(phase: &'static Phase, cluster: &Cluster) -> Result<()> {
-    run_since(&cluster.metrics().await?, phase, cluster).await
+    run_since(&cluster.metrics()?, phase, cluster).await
 }
 
 /// Like [`run`], for work that has begun before the phase.
@@ -34,8 +34,8 @@ pub(crate) async fn run_since(before: &Metrics, phase: &'static Phase, cluster: 
                 made.with_context(|| format!("{title}: {protocol:?} with {callers} callers"))?;
             }
         }
-        let after = cluster.metrics().await?;
-        unchanged.retain(|metric| after.sum(metric) <= before.sum(metric));
+        let after = cluster.metrics()?;
+        unchanged.retain(|metric| sum(&after, metric) <= sum(before, metric));
         if unchanged.is_empty() {
             eprintln!("{title} ({:.1} s)", started.elapsed().as_secs_f64());
             return Ok(());
@@ -43,6 +43,14 @@ pub(crate) async fn run_since(before: &Metrics, phase: &'static Phase, cluster: 
         ensure!(started.elapsed() < PATIENCE, "{title}: these have not risen: {}", unchanged.join(", "));
         eprintln!("{title}: repeating for {}", unchanged.join(", "));
     }
+}
+
+/// The sum of the series that match a name and, after spaces, some label values.
+fn sum(metrics: &Metrics, selector: &str) -> f64 {
+    let mut words = selector.split(' ');
+    let name = words.next().unwrap_or_default();
+    let labels: Vec<String> = words.map(|value| format!("=\"{value}\"")).collect();
+    metrics.sum(name, &labels.iter().map(String::as_str).collect::<Vec<_>>()).unwrap_or_default()
 }
 
 async fn make_calls(

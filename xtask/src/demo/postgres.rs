@@ -4,7 +4,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
+use groupcache_launcher::metrics::Metrics;
 use groupcache_launcher::ports;
 use groupcache_postgres_server::client::Client;
 use groupcache_postgres_server::server::{Options, Server};
@@ -100,15 +101,9 @@ fn start_database() -> Result<Server> {
 
 /// The sum of a metric across all nodes.
 fn sum(nodes: &LocalNodes, metric: &str) -> Result<u64> {
-    let mut sum = 0;
-    for address in &nodes.admin_addresses {
-        for line in http::send(Method::Get, address, "/metrics", "")?.lines() {
-            if let Some((_, value)) = line.strip_prefix(metric).and_then(|rest| rest.rsplit_once(' ')) {
-                sum += value.parse::<u64>().with_context(|| format!("reading the metric {line}"))?;
-            }
-        }
-    }
-    Ok(sum)
+    let admins =
+        nodes.admin_addresses.iter().map(|address| address.parse()).collect::<Result<Vec<_>, _>>()?;
+    Ok(Metrics::read(admins)?.sum(metric, &[]).unwrap_or_default() as u64)
 }
 
 impl PostgresResults {

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use std::{fs, panic, thread};
 
 use anyhow::ensure;
+use groupcache_launcher::admin;
 use groupcache_launcher::node::Ports;
 use serde::Serialize;
 use serde_json::json;
@@ -20,7 +21,7 @@ use crate::compare::workloads::capacity::client::Client;
 use crate::compare::workloads::capacity::server::metric;
 use crate::compare::workloads::capacity::source::Source;
 use crate::compare::workloads::capacity::values::{SizedKey, Values};
-use crate::compare::workloads::costs::servers::{http_get, retry};
+use crate::compare::workloads::costs::servers::retry;
 
 /// More than an entry takes besides its value.
 const OVERHEAD_BYTES: usize = 100;
@@ -151,15 +152,15 @@ impl Node {
     fn wait_ready(&self) -> anyhow::Result<()> {
         retry(|| {
             ensure!(
-                metric(self.ports.admin, "groupcache_serving_copies ")? == 1,
+                metric(self.ports.admin, "groupcache_serving_copies")? == 1,
                 "the node has no read lease"
             );
-            http_get(self.ports.admin, "/readyz").map(drop)
+            admin::get(self.ports.admin, "/readyz").map(drop)
         })
     }
 
     fn metric(&self, name: &str) -> anyhow::Result<u64> {
-        metric(self.ports.admin, &format!("groupcache_{name}{{group=\"items\"}} "))
+        metric(self.ports.admin, &format!("groupcache_{name}{{group=\"items\"}}"))
     }
 }
 

@@ -1,10 +1,10 @@
 //! Calls over the Redis protocol.
 
-use std::io::Write as _;
 use std::mem;
 use std::net::SocketAddr;
 
 use anyhow::{Context, Result, bail};
+use groupcache_launcher::redis::{Rest, command};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
 use crate::call::{Call, Operation};
@@ -28,9 +28,9 @@ impl Redis {
         let socket = BufReader::new(socket::connect(address, security).await?);
         let mut redis = Self { socket, output: Vec::new(), commands: 0 };
         if let Some(security) = security {
-            redis.push_command(&[b"AUTH", security.token.as_bytes()])?;
+            redis.push_command(&[b"AUTH", security.token.as_bytes()]);
         }
-        redis.push_command(&[b"HELLO", if rand::random() { b"2" } else { b"3" }])?;
+        redis.push_command(&[b"HELLO", if rand::random() { b"2" } else { b"3" }]);
         redis.flush().await?;
         Ok(redis)
     }
@@ -44,11 +44,17 @@ impl Redis {
                 let keys: Vec<_> = call.keys().iter().map(|key| [prefix.as_bytes(), key].concat()).collect();
                 let mut words = vec![b"MGET".as_slice()];
                 words.extend(keys.iter().map(Vec::as_slice));
-                self.push_command(&words)
+                self.push_command(&words);
             }
             (Operation::Set, None) => self.push_command(&[b"SET", &key, &call.value()]),
             (Operation::Set, Some(ttl)) => {
-                self.push_command(&[b"SET", &key, &call.value(), b"EX", ttl.as_secs().to_string().as_bytes()])
+                self.push_command(&[
+                    b"SET",
+                    &key,
+                    &call.value(),
+                    b"EX",
+                    ttl.as_secs().to_string().as_bytes(),
+                ]);
             }
             (Operation::Remove, _) => self.push_command(&[b"DEL", &key]),
             (Operation::Add, _) => self.push_command(&[b"INCR", &key]),
@@ -56,17 +62,12 @@ impl Redis {
             (Operation::Script, _) => self.push_command(&[b"EVAL", SCRIPT, b"1", &key, b"60000"]),
             (other, _) => bail!("the Redis port has no {other:?}"),
         }
+        Ok(())
     }
 
-    fn push_command(&mut self, words: &[&[u8]]) -> Result<()> {
+    fn push_command(&mut self, words: &[&[u8]]) {
         self.commands += 1;
-        write!(self.output, "*{}\r\n", words.len())?;
-        for word in words {
-            write!(self.output, "${}\r\n", word.len())?;
-            self.output.extend_from_slice(word);
-            self.output.extend_from_slice(b"\r\n");
-        }
-        Ok(())
+        self.output.extend(command(words));
     }
 
     /// Sends the commands and reads all replies. Fails if one is an error.
@@ -79,15 +80,13 @@ impl Redis {
             missing -= 1;
             let mut line = String::new();
             self.socket.read_line(&mut line).await?;
-            let (kind, rest) = line.trim_end().split_at_checked(1).context("the node has disconnected")?;
-            match (kind, rest.parse::<usize>()) {
-                ("*", Ok(items)) => missing += items,
-                ("%", Ok(pairs)) => missing += 2 * pairs,
-                ("$", Ok(bytes)) => {
-                    self.socket.read_exact(&mut vec![0; bytes + 2]).await?;
+            match Rest::after(&line).context("the node has disconnected")? {
+                Rest::Elements(elements) => missing += elements,
+                Rest::Bytes(bytes) => {
+                    self.socket.read_exact(&mut vec![0; bytes]).await?;
                 }
-                ("-", _) => error = Some(rest.to_owned()),
-                _ => {}
+                Rest::Nothing if line.starts_with('-') => error = Some(line[1..].trim_end().to_owned()),
+                Rest::Nothing => {}
             }
         }
         match error {

@@ -6,6 +6,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use groupcache_launcher::admin;
+use groupcache_launcher::metrics::Metrics;
 use groupcache_launcher::node::{Ports, member_flags};
 use serde_json::json;
 
@@ -14,7 +16,7 @@ use crate::compare::process::ChildProcess;
 use crate::compare::workloads::BASELINE_NODE;
 use crate::compare::workloads::capacity::client::{Client, TTL_SECONDS};
 use crate::compare::workloads::capacity::values::{SizedKey, Values};
-use crate::compare::workloads::costs::servers::{http_get, retry};
+use crate::compare::workloads::costs::servers::retry;
 
 /// The share of the limit for entries: the default of a CacheCluster, and what is commonly advised for Redis.
 pub(super) const NODE_PERCENT: usize = 70;
@@ -92,11 +94,8 @@ impl Server {
         let process = ChildProcess::start_server(&mut command, ports.redis)?;
         if system.is_node() {
             retry(|| {
-                ensure!(
-                    metric(ports.admin, "groupcache_serving_copies ")? == 1,
-                    "the node has no read lease"
-                );
-                http_get(ports.admin, "/readyz")
+                ensure!(metric(ports.admin, "groupcache_serving_copies")? == 1, "the node has no read lease");
+                admin::get(ports.admin, "/readyz")
             })?;
         }
         Ok(Server {
@@ -179,14 +178,13 @@ impl Server {
     }
 
     fn main_cache(&self, gauge: &str) -> anyhow::Result<u64> {
-        metric(self.ports.admin, &format!(r#"groupcache_cache_{gauge}{{group="g0",cache="main"}} "#))
+        metric(self.ports.admin, &format!(r#"groupcache_cache_{gauge}{{group="g0",cache="main"}}"#))
     }
 }
 
 pub(crate) fn metric(admin: SocketAddr, series: &str) -> anyhow::Result<u64> {
-    let metrics = http_get(admin, "/metrics")?;
-    let value = metrics.lines().find_map(|line| line.strip_prefix(series));
-    Ok(value.with_context(|| format!("the node does not export {series}"))?.parse()?)
+    let value = Metrics::read([admin])?.get(series);
+    Ok(value.with_context(|| format!("the node does not export {series}"))? as u64)
 }
 
 fn node(

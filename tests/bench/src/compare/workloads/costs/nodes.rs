@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::Context;
+use groupcache_launcher::admin;
 use groupcache_launcher::node::{Ports, member_flags};
 use groupcache_launcher::ports::free_port;
 use serde_json::json;
@@ -12,7 +13,7 @@ use crate::compare::Bench;
 use crate::compare::process::ChildProcess;
 use crate::compare::workloads::BASELINE_NODE;
 use crate::compare::workloads::costs::servers::{
-    ONE_COPY, READ_THROUGH, RedisClient, Servers, TWO_COPIES, http_get, retry,
+    ONE_COPY, READ_THROUGH, RedisClient, Servers, TWO_COPIES, retry,
 };
 use crate::keys;
 
@@ -62,7 +63,7 @@ pub(super) fn start(program: &Path, count: usize, folder: &Path) -> anyhow::Resu
         servers.admin_addresses.push(ports.admin);
     }
     for (redis, admin) in servers.addresses.iter().zip(&servers.admin_addresses) {
-        retry(|| http_get(*admin, "/readyz"))?;
+        retry(|| admin::get(*admin, "/readyz"))?;
         for group in [ONE_COPY, TWO_COPIES, READ_THROUGH] {
             retry(|| RedisClient::connect(*redis)?.ask(&["DEL", &format!("{group}:ready")]))?;
         }

@@ -1,13 +1,15 @@
 //! Server processes that are measured together.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
+use groupcache_launcher::metrics::Metrics;
+use groupcache_launcher::redis::{command, read_reply};
+use groupcache_launcher::wait::Wait;
 
 use crate::compare::process::ChildProcess;
-use crate::compare::protocol::command;
 use crate::compare::rounds::Reading;
 use crate::driver::Round;
 
@@ -74,9 +76,8 @@ impl Servers {
 
     /// The calls that the nodes have made to each other, without heartbeats. `None` for Redis.
     fn peer_calls(&self) -> anyhow::Result<Option<f64>> {
-        let of_node = |admin: &SocketAddr| Ok(count_peer_calls(&http_get(*admin, "/metrics")?));
-        let calls: anyhow::Result<f64> = self.admin_addresses.iter().map(of_node).sum();
-        Ok(Some(calls?).filter(|_| !self.admin_addresses.is_empty()))
+        let metrics = Metrics::read(self.admin_addresses.iter().copied())?;
+        Ok((!self.admin_addresses.is_empty()).then(|| count_peer_calls(&metrics)))
     }
 
     /// For each key, the index of the address that serves it. `None` if every address serves every key.
@@ -93,10 +94,9 @@ impl Servers {
     }
 }
 
-fn count_peer_calls(metrics: &str) -> f64 {
-    let calls = metrics.lines().filter(|line| line.starts_with("groupcache_peer_requests_total{"));
-    let calls = calls.filter(|line| !line.contains(r#"call="beat""#));
-    calls.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
+fn count_peer_calls(metrics: &Metrics) -> f64 {
+    let calls = |labels: &[&str]| metrics.sum("groupcache_peer_requests_total", labels).unwrap_or_default();
+    calls(&[]) - calls(&[r#"call="beat""#])
 }
 
 /// A blocking connection for the commands that set servers up.
@@ -109,28 +109,12 @@ impl RedisClient {
 
     /// The text of the reply, which must be a string or a number.
     pub(super) fn ask(&mut self, words: &[&str]) -> anyhow::Result<String> {
-        self.0.get_mut().write_all(command(words).as_bytes())?;
-        let mut line = String::new();
-        self.0.read_line(&mut line)?;
-        let (kind, text) = line.trim_end().split_at_checked(1).context("a server has closed a connection")?;
-        ensure!(kind != "-", "{}: {text}", words.join(" "));
-        if kind != "$" {
-            return Ok(text.to_owned());
-        }
-        let mut bytes = vec![0; text.parse::<usize>()? + "\r\n".len()];
-        self.0.read_exact(&mut bytes)?;
-        Ok(String::from_utf8(bytes)?.trim_end().to_owned())
+        self.0.get_mut().write_all(&command(words))?;
+        let reply = read_reply(&mut self.0)?;
+        let (kind, text) = reply.split_at_checked(1).context("an empty reply")?;
+        ensure!(kind != "-" && reply != "$-1", "{}: {text}", words.join(" "));
+        Ok(text.trim_end().to_owned())
     }
-}
-
-/// The whole response, which must have status 200.
-pub(crate) fn http_get(address: SocketAddr, path: &str) -> anyhow::Result<String> {
-    let mut stream = connect(address)?;
-    let mut response = String::new();
-    stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n").as_bytes())?;
-    stream.read_to_string(&mut response)?;
-    ensure!(response.split(' ').nth(1) == Some("200"), "GET {path} at {address}: {response}");
-    Ok(response)
 }
 
 pub(crate) fn connect(address: SocketAddr) -> anyhow::Result<TcpStream> {
@@ -139,15 +123,9 @@ pub(crate) fn connect(address: SocketAddr) -> anyhow::Result<TcpStream> {
     Ok(stream)
 }
 
-/// Repeats a step until it succeeds. Returns its last error after a timeout.
-pub(crate) fn retry<T>(mut step: impl FnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
-    let started = Instant::now();
-    loop {
-        match step() {
-            Err(_) if started.elapsed() < TIMEOUT => std::thread::sleep(Duration::from_millis(50)),
-            result => return result,
-        }
-    }
+/// Repeats a step until it succeeds. Fails with its last error after a timeout.
+pub(crate) fn retry<T>(step: impl FnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    Wait { limit: TIMEOUT, pause: Duration::from_millis(50) }.until("the servers", step)
 }
 
 #[cfg(test)]
@@ -162,6 +140,6 @@ groupcache_peer_requests_total{call="store",code="deadline"} 2
 groupcache_peer_requests_total{call="beat",code="ok"} 100
 groupcache_connections_total{port="redis"} 64
 "#;
-        assert_eq!(count_peer_calls(metrics), 7.0);
+        assert_eq!(count_peer_calls(&Metrics::parse(metrics)), 7.0);
     }
 }
