@@ -18,14 +18,14 @@ use groupcache_proto::cache::{SetRequest, StreamRequest};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::edit_settings::EditSettings;
 use crate::http2::canceled_call;
 use crate::large_values::start_nodes;
 use crate::redis::Client;
 use crate::streams::StubControl;
-use crate::support::{Cluster, Source, get, metric, remove, set, users, value};
+use crate::support::{Cluster, Source, get, metric, remove, set, until, users, value};
 
 async fn cache_old_value(node: &Node, source: &Source, key: &str) {
     assert_eq!(value(node, key).await, key);
@@ -34,12 +34,7 @@ async fn cache_old_value(node: &Node, source: &Source, key: &str) {
 }
 
 async fn wait_until_removed(node: &Node, key: &str) {
-    let removed = async {
-        while value(node, key).await != "new" {
-            sleep(Duration::from_millis(5)).await;
-        }
-    };
-    assert!(timeout(Duration::from_secs(20), removed).await.is_ok(), "{key} was not removed");
+    until(async || value(node, key).await == "new").await;
 }
 
 #[tokio::test]
@@ -89,7 +84,7 @@ async fn of_the_waiting_commands_of_a_redis_client_that_gives_up_only_removals_r
     let commands = ["GET slow-1", "DEL slow-1 a", "SET other x", "unlink b", "MULTI", "DEL c", "EXEC"];
     client.send_lines(&commands.join("\r\n")).await;
     source.wait_for_slow_loads(1).await;
-    // The client's timeout.
+    // Only time tells the node that a client has given up: it must have been idle for over 100 ms when it closes.
     sleep(Duration::from_millis(300)).await;
     drop(client);
     Client::connect(&cluster, 0).await.call("PING", "+PONG\r\n").await;
@@ -143,6 +138,7 @@ async fn writes_whose_callers_have_left_a_paused_node_only_invalidate() {
         stream.shutdown(Shutdown::Write).unwrap();
     }
     let patient = send_now(redis, b"SET locks:patient 2\r\n");
+    // This is the pause: it blocks the node's thread. A node ignores a standstill of less than a second.
     std::thread::sleep(Duration::from_millis(1_100));
 
     for stream in left {
@@ -168,9 +164,7 @@ async fn a_set_that_waits_for_memory_is_stored_only_if_its_client_stays() {
         for holder in &mut holders {
             holder.0.write_all(incomplete.as_bytes()).await.unwrap();
         }
-        while metric(node, "groupcache_incoming_bytes").await < 15 << 20 {
-            tokio::task::yield_now().await;
-        }
+        until(async || metric(node, "groupcache_incoming_bytes").await >= 15 << 20).await;
         let mut client = Client::connect(&cluster, 0).await;
         let send = async {
             client.send(&["SET", key, &large]).await;
@@ -179,7 +173,8 @@ async fn a_set_that_waits_for_memory_is_stored_only_if_its_client_stays() {
             }
         };
         let release = async {
-            // The client's timeout.
+            // The node looks whether the client has left only if the SET has waited for over 100 ms. It reports a wait
+            // for memory only when that has ended, so there is no condition to wait for.
             sleep(Duration::from_millis(500)).await;
             drop(holders);
         };

@@ -1,19 +1,17 @@
 //! Fixed memberships: nodes with different lists of members reject each other's calls and report it.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use groupcache_launcher::ports::free_port;
 use groupcache_node::node::Node;
 use groupcache_proto::cluster::{AnnounceRequest, Caller, Configuration, SignedSnapshot};
 use groupcache_proto::convert;
 use groupcache_ring::{Member, Snapshot, Version};
-use tokio::time::{sleep, timeout};
 use tonic::Code;
 
 use crate::edit_settings::EditSettings;
 use crate::support::{
-    Cluster, Source, changed, client, cluster_client, failed_nodes, get, remove, start, users, value,
+    Cluster, Source, changed, client, cluster_client, failed_nodes, get, remove, start, until, users, value,
 };
 
 /// The snapshot that a node makes of its list of members.
@@ -49,16 +47,8 @@ async fn a_node_with_another_list_of_members_is_rejected_and_not_ready() {
     a.readiness().ready().await;
     b.readiness().ready().await;
     let c = start_fixed(all[2], fixed_snapshot(&all, users(source.address))).await;
-    let wait_for_reason = async {
-        loop {
-            if let Some(reason) = disagreement(&c) {
-                return reason;
-            }
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    let reason =
-        timeout(Duration::from_secs(30), wait_for_reason).await.expect("no node reports the difference");
+    until(async || disagreement(&c).is_some()).await;
+    let reason = disagreement(&c).unwrap();
     assert!(reason.starts_with("a") && reason.contains("another list of members"), "{reason}");
     assert_eq!((disagreement(&a), disagreement(&b)), (None, None));
 
@@ -99,14 +89,8 @@ async fn removes_fail_while_two_lists_have_a_majority_and_succeed_when_one_has_s
 
     let mut nodes = cluster.nodes;
     nodes.truncate(1);
-    let succeeds = async {
-        while client(&nodes[0]).await.remove(remove("k")).await.is_err() {
-            sleep(Duration::from_millis(50)).await;
-        }
-    };
-    timeout(Duration::from_secs(30), succeeds)
-        .await
-        .expect("a refused connection shows that a voter has stopped");
+    // A refused connection shows that a voter has stopped.
+    until(async || client(&nodes[0]).await.remove(remove("k")).await.is_ok()).await;
 }
 
 /// Catches: a key-value group that exists twice, so that each side accepts writes which the other never sees.
@@ -119,12 +103,7 @@ async fn no_key_value_group_starts_beside_another_list_with_a_majority() {
     let _b = start_fixed(all[1], fixed_snapshot(&all, configuration.clone())).await;
     let _c = start_fixed(all[2], fixed_snapshot(&all, configuration.clone())).await;
     let a = start_fixed(all[0], fixed_snapshot(&all[..1], configuration)).await;
-    let waits = async {
-        while !a.readiness().missing().iter().any(|missing| missing.reason.contains("member lists differ")) {
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    timeout(Duration::from_secs(30), waits).await.expect("the group has started");
+    until(async || a.readiness().missing().iter().any(|it| it.reason.contains("member lists differ"))).await;
 }
 
 /// Fails if nodes call a member at the address that it advertises, although that is 0.0.0.0.

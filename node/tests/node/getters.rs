@@ -18,7 +18,7 @@ use serde_json::json;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
-use crate::support::Cluster;
+use crate::support::{Cluster, until};
 use crate::virtual_time;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -53,15 +53,6 @@ async fn load(client: &Client, group: &str, key: &str, loaded: Loaded) -> Option
 
 async fn echo(keys: Vec<Bytes>) -> Result<Vec<Result<Loaded, String>>, String> {
     Ok(keys.into_iter().map(|key| Ok(Loaded::value(key))).collect())
-}
-
-async fn until(mut condition: impl AsyncFnMut() -> bool) {
-    let wait = async {
-        while !condition().await {
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    timeout(TIMEOUT, wait).await.unwrap();
 }
 
 /// Fails if a result or a call exceeds the size of a message, which would end the stream.

@@ -1,14 +1,11 @@
 //! Handoff: a node that joins a cluster receives the entries that it now owns.
 
-use std::time::Duration;
-
 use groupcache_node::node::Node;
 use groupcache_proto::cluster::{ApplyRequest, Configuration};
 use groupcache_proto::convert;
 use groupcache_ring::{Ring, Snapshot, State, Version};
-use tokio::time::{sleep, timeout};
 
-use crate::support::{Cluster, Source, apply, cluster_client, config, start, users, value};
+use crate::support::{Cluster, Source, apply, cluster_client, config, start, until, users, value};
 
 /// Pushes a membership in which the first node is the only voter and the last one has this state. Waits until the nodes
 /// hold read leases.
@@ -24,12 +21,7 @@ async fn push(cluster: &Cluster, sequence: u64, state_of_last: State) {
     let may_keep = |node: &&Node| node.groups().view().unwrap().may_keep();
     for node in cluster.nodes.iter().filter(may_keep) {
         let leases = node.groups().leases().clone();
-        let wait_for_leases = async {
-            while !leases.serves(leases.clock().now()) {
-                sleep(Duration::from_millis(5)).await;
-            }
-        };
-        timeout(Duration::from_secs(30), wait_for_leases).await.expect("the node gets no read lease");
+        until(async || leases.serves(leases.clock().now())).await;
     }
 }
 
@@ -55,13 +47,7 @@ async fn an_added_node_receives_its_partition_and_no_key_is_loaded_again() {
     let ring = Ring::new(&cluster.members());
     let moved = keys.iter().filter(|key| ring.owner(key.as_bytes()) == Some(2)).count() as u64;
     let new = &cluster.nodes[2];
-    let take_over = async {
-        while stats(new).taken_over < moved || new.groups().are_taking_over() {
-            sleep(Duration::from_millis(5)).await;
-        }
-    };
-    let finished = timeout(Duration::from_secs(30), take_over).await;
-    assert!(finished.is_ok(), "{:?} of {moved}", stats(new));
+    until(async || stats(new).taken_over >= moved && !new.groups().are_taking_over()).await;
     assert_eq!((stats(new).offered, stats(new).taken_over), (moved, moved));
     let response = cluster_client(new).apply(ApplyRequest::default()).await.unwrap();
     assert_eq!(response.get_ref().handoff.unwrap().percent, 100);

@@ -9,7 +9,7 @@ use groupcache_proto::cluster::{FetchManyRequest, FetchManyResponse, fetch_respo
 use prost::Message;
 use tonic::{Code, Status};
 
-use crate::support::{Cluster, Source, client, cluster_client, http, users};
+use crate::support::{Cluster, Source, client, cluster_client, metric, users};
 
 /// Sends a GetMany. Returns the value or the error of each key as text.
 async fn get_many(node: &Node, keys: &[String]) -> Vec<String> {
@@ -28,10 +28,8 @@ async fn get_many(node: &Node, keys: &[String]) -> Vec<String> {
 }
 
 /// The number of successful calls of this kind from `node` to other nodes.
-async fn peer_calls(node: &Node, call: &str) -> String {
-    let start = format!("groupcache_peer_requests_total{{call=\"{call}\",code=\"ok\"}} ");
-    let metrics = http(node.admin, "GET", "/metrics", "").await;
-    metrics.lines().find_map(|line| line.strip_prefix(&start)).unwrap().to_owned()
+async fn peer_calls(node: &Node, call: &str) -> u64 {
+    metric(node, &format!("groupcache_peer_requests_total{{call=\"{call}\",code=\"ok\"}}")).await
 }
 
 fn fetch_many(keys: &[&str], deadline_ms: u64) -> FetchManyRequest {
@@ -58,8 +56,8 @@ async fn a_get_many_sends_one_call_to_each_owner() {
     let cluster = Cluster::start(3, users(source.address)).await;
     let keys: Vec<String> = (0..90).map(|n| format!("key-{n}")).collect();
     assert_eq!(get_many(&cluster.nodes[0], &keys).await, keys);
-    assert_eq!(peer_calls(&cluster.nodes[0], "fetch_many").await, "2");
-    assert_eq!(peer_calls(&cluster.nodes[0], "fetch").await, "0");
+    assert_eq!(peer_calls(&cluster.nodes[0], "fetch_many").await, 2);
+    assert_eq!(peer_calls(&cluster.nodes[0], "fetch").await, 0);
     assert!(keys.iter().all(|key| source.loads_of(key) == 1));
     let [asker, b, c] = [0, 1, 2].map(|at| cluster.nodes[at].groups().get("users").unwrap().stats());
     assert_eq!((asker.gets, asker.get_manys), (90, 1));
@@ -69,8 +67,8 @@ async fn a_get_many_sends_one_call_to_each_owner() {
     assert_eq!(get_many(&cluster.nodes[0], &keys).await, keys);
     assert_eq!(source.loads_of("key-0"), 1);
     // Each batch asks both owners for their hits, and the second one needs nothing more.
-    assert_eq!(peer_calls(&cluster.nodes[0], "fetch_cached").await, "4");
-    assert_eq!(peer_calls(&cluster.nodes[0], "fetch_many").await, "2");
+    assert_eq!(peer_calls(&cluster.nodes[0], "fetch_cached").await, 4);
+    assert_eq!(peer_calls(&cluster.nodes[0], "fetch_many").await, 2);
 }
 
 #[tokio::test]
@@ -86,7 +84,7 @@ async fn keys_of_a_dead_node_are_answered_by_their_second_owners() {
     let stats = cluster.nodes[0].groups().get("users").unwrap().stats();
     assert_eq!((stats.second_owner_fetches, stats.fetch_failures), (20, 20), "{stats:?}");
     assert_eq!(cluster.nodes[1].groups().get("users").unwrap().stats().loads, 20);
-    assert_eq!(peer_calls(&cluster.nodes[0], "fetch_many").await, "1");
+    assert_eq!(peer_calls(&cluster.nodes[0], "fetch_many").await, 1);
 }
 
 /// Fails if large values arrive in a batch, where the node that asks has reserved no memory for them.
@@ -135,7 +133,7 @@ async fn a_fetch_many_sends_at_most_4_mib_in_small_messages() {
     );
     assert_eq!(values[7..], ["ResourceExhausted"; 5]);
     let fetches = peer_calls(&cluster.nodes[0], "fetch_many").await;
-    assert_eq!(fetches, "1", "values that do not fit into the response are not fetched");
+    assert_eq!(fetches, 1, "values that do not fit into the response are not fetched");
 }
 
 /// Catches: cached values at the beginning of a call that do not count towards the size of its response.

@@ -1,7 +1,5 @@
 //! Snapshots: pushed to the cluster port, kept over a restart, and fetched from other nodes.
 
-use std::time::Duration;
-
 use groupcache_node::node::Node;
 use groupcache_proto::cluster::{
     ApplyOutcome, ApplyRequest, Configuration, DescribeRequest, FetchRequest, MemberState,
@@ -10,13 +8,12 @@ use groupcache_proto::cluster::{Caller, FetchSnapshotRequest};
 use groupcache_proto::convert;
 use groupcache_ring::{Member, Version};
 use prost::Message;
-use tokio::time::{sleep, timeout};
 use tonic::Code;
 
 use crate::edit_settings::EditSettings;
 use crate::support::{
-    Cluster, Source, apply, changed, client, cluster_client, config, metric, remove, snapshot, start, users,
-    value,
+    Cluster, Source, apply, changed, client, cluster_client, config, metric, remove, snapshot, start, until,
+    users, value,
 };
 
 /// The members of a cluster with this node alone.
@@ -211,12 +208,7 @@ async fn a_new_process_announces_itself_again_to_a_node_that_missed_it() {
     apply(&cluster.nodes[1], outdated.clone()).await;
     // Node a ignores this announcement, because it has no membership yet.
     let announced = "groupcache_peer_requests_total{call=\"announce\",code=\"ok\"}";
-    let wait_for_announcement = async {
-        while metric(&cluster.nodes[1], announced).await == 0 {
-            sleep(Duration::from_millis(1)).await;
-        }
-    };
-    timeout(Duration::from_secs(30), wait_for_announcement).await.expect("node a refuses the announcement");
+    until(async || metric(&cluster.nodes[1], announced).await > 0).await;
     apply(&cluster.nodes[0], outdated).await;
     cluster.wait_until_serving().await;
     let theirs = cluster.key_of(1, "k");

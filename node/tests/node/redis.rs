@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::future::{join, join_all};
+use groupcache_launcher::redis::command;
 use groupcache_proto::cache::GetManyRequest;
 use groupcache_ring::Version;
 use prost::Message;
@@ -53,9 +54,7 @@ impl Client {
 
     /// Sends a command as a RESP array, which may be longer than an inline command.
     pub(crate) async fn send(&mut self, words: &[&str]) {
-        let mut command = format!("*{}\r\n", words.len());
-        words.iter().for_each(|word| command.push_str(&format!("${}\r\n{word}\r\n", word.len())));
-        self.0.write_all(command.as_bytes()).await.unwrap();
+        self.0.write_all(&command(words)).await.unwrap();
     }
 
     /// Sends commands as lines of text.

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::ops::Range;
 use std::time::Duration;
 
+use groupcache_launcher::redis::command;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -24,9 +25,8 @@ impl BulkClient {
     }
 
     async fn send(&mut self, name: &str, arguments: &[String]) {
-        let mut command = format!("*{}\r\n${}\r\n{name}\r\n", arguments.len() + 1, name.len());
-        command.extend(arguments.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())));
-        self.0.get_mut().write_all(command.as_bytes()).await.unwrap();
+        let words = [&[name.to_owned()], arguments].concat();
+        self.0.get_mut().write_all(&command(&words)).await.unwrap();
     }
 
     async fn line(&mut self) -> String {

@@ -15,9 +15,9 @@ use groupcache_proto::cluster::Configuration;
 use groupcache_proxy::Proxy;
 use groupcache_ring::Version;
 use serde_json::json;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
-use crate::support::{Cluster, Source, apply, config};
+use crate::support::{Cluster, Source, apply, config, until};
 use crate::tokens::{READER, start_with_tokens};
 use crate::virtual_time::{self, fast_forward, start_cluster};
 
@@ -77,17 +77,8 @@ async fn read(client: &Client, key: &str, current: &'static str) -> Bytes {
     client.get_or_load("rows", key.to_owned(), getter).await.unwrap().unwrap().bytes
 }
 
-async fn until(condition: impl Fn() -> bool) {
-    let wait = async {
-        while !condition() {
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    timeout(TIMEOUT, wait).await.unwrap();
-}
-
 async fn wait_for_repeats(client: &Client) {
-    until(|| client.stats().pending_removals == 0).await;
+    until(async || client.stats().pending_removals == 0).await;
     assert_eq!(client.stats().lost_removals, 0);
 }
 
@@ -174,7 +165,7 @@ async fn a_write_whose_future_is_dropped_is_repeated() {
     for way in 0..WAYS {
         assert_eq!(read(&other, "changed", "old").await, "old");
         link.close();
-        until(|| writer.addresses().is_empty()).await;
+        until(async || writer.addresses().is_empty()).await;
         assert_eq!(write(&writer, way, "rows", "changed").now_or_never(), None);
         link.restore();
 
@@ -236,7 +227,7 @@ async fn a_node_that_is_starting_is_not_taken_for_a_key_value_group() {
     let cluster = Cluster { nodes, configuration: configuration() };
     let client = connect(Client::builder(), &cluster).await;
     client.with_deadline(Duration::ZERO).flush("rows").await.unwrap_err();
-    until(|| client.attempts().failed >= 4 || client.stats().pending_removals == 0).await;
+    until(async || client.attempts().failed >= 4 || client.stats().pending_removals == 0).await;
     assert_eq!(client.stats().pending_removals, 1);
 
     apply(&cluster.nodes[0], cluster.snapshot(Version::new(1, 1))).await;
@@ -286,7 +277,7 @@ async fn a_rejected_call_is_not_repeated_and_a_rejected_repeat_is_lost() {
     assert_eq!(client.stats().pending_removals, 0);
 
     client.with_deadline(Duration::ZERO).remove("users", "k").await.unwrap_err();
-    until(|| client.stats().pending_removals == 0).await;
+    until(async || client.stats().pending_removals == 0).await;
     assert_eq!(client.stats().lost_removals, 1);
 }
 
@@ -308,12 +299,7 @@ async fn closing_or_dropping_a_client_delivers_what_is_pending() {
     closed.close().await;
     assert_eq!(closed.stats().lost_removals, 0);
     assert_eq!(read(&other, "closed", "new").await, "new");
-    let wait = async {
-        while read(&other, "dropped", "new").await == "old" {
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    timeout(TIMEOUT, wait).await.unwrap();
+    until(async || read(&other, "dropped", "new").await != "old").await;
 }
 
 #[tokio::test]
@@ -360,7 +346,7 @@ mod long {
         assert!(allocated.bytes_max < 3 << 20, "{allocated:?}");
         assert_eq!(client.stats().pending_removals, 10_000);
         assert_eq!(client.stats().lost_removals, 990_000);
-        runtime.block_on(until(|| client.stats().pending_removals < 9_900));
+        runtime.block_on(until(async || client.stats().pending_removals < 9_900));
         assert_eq!(runtime.block_on(read(&client, "unrelated", "loaded again")), "kept");
     }
 }

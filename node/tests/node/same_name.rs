@@ -6,26 +6,22 @@ use groupcache_launcher::ports::free_port;
 use groupcache_node::node::Node;
 use groupcache_ring::{Member, Version};
 use tokio::net::TcpListener;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::fixed::{fixed_snapshot, start_fixed};
 use crate::streams::{long_idle_timeout, peers_of, purge_request};
 use crate::support::{
-    Cluster, Source, apply, client, config, metric, remove, snapshot, start, users, value, wait_until_serving,
+    Cluster, Source, apply, client, config, metric, remove, snapshot, start, until, users, value,
+    wait_until_serving,
 };
 
 /// Waits until the node reports that another process has its name.
 async fn wait_for_refusal(node: &Node) {
-    let is_refused = || {
+    let is_refused = async || {
         let missing = node.readiness().missing();
         missing.iter().any(|missing| missing.reason.contains("two processes have the same name"))
     };
-    let refusal = async {
-        while !is_refused() {
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    timeout(Duration::from_secs(30), refusal).await.expect("no other node notices the second process");
+    until(is_refused).await;
 }
 
 /// Removes a key that `holders` have cached, and checks that all nodes then return the new value.
@@ -82,12 +78,8 @@ async fn an_unresponsive_process_is_replaced_after_one_staleness_bound() {
     let started = Instant::now();
     apply(&cluster.nodes[0], membership.clone()).await;
     apply(&second, membership).await;
-    let acceptance = async {
-        while metric(&second, "groupcache_peer_requests_total{call=\"announce\",code=\"ok\"}").await == 0 {
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    timeout(Duration::from_secs(30), acceptance).await.expect("the new process is never accepted");
+    let accepted = "groupcache_peer_requests_total{call=\"announce\",code=\"ok\"}";
+    until(async || metric(&second, accepted).await > 0).await;
     assert!(started.elapsed() >= cluster.nodes[0].groups().leases().bound(), "{:?}", started.elapsed());
     wait_until_serving(&second).await;
 }

@@ -2,10 +2,13 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::panic::Location;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_launcher::metrics::Metrics;
+use groupcache_launcher::wait::Wait;
 use groupcache_member::config as member;
 use groupcache_member::peers::IdleTimeout;
 use groupcache_node::node::Node;
@@ -149,6 +152,15 @@ pub(crate) fn configuration(mut loader: serde_json::Value) -> Configuration {
 /// The time between two checks of a condition that a test waits for.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
+/// Waits until a condition holds, for at most 30 s of the test's clock.
+#[track_caller]
+pub(crate) fn until(mut condition: impl AsyncFnMut() -> bool) -> impl Future<Output = ()> {
+    let what = format!("the condition at {}", Location::caller());
+    let wait = Wait { limit: Duration::from_secs(30), pause: POLL_INTERVAL };
+    let check = async move || if condition().await { Ok(()) } else { Err("false".to_owned()) };
+    async move { wait.until_async(tokio::time::sleep, &what, check).await.unwrap() }
+}
+
 /// Nodes that form one cluster.
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
@@ -251,9 +263,9 @@ pub(crate) async fn wait_until_serving(node: &Node) {
 
 /// The value of one of a node's metrics.
 pub(crate) async fn metric(node: &Node, name: &str) -> u64 {
-    let metrics = http(node.admin, "GET", "/metrics", "").await;
-    let line = metrics.lines().find(|line| line.starts_with(&format!("{name} ")));
-    line.unwrap_or_else(|| panic!("no {name}")).rsplit(' ').next().unwrap().parse().unwrap()
+    let response = http(node.admin, "GET", "/metrics", "").await;
+    let (_, body) = response.split_once("\r\n\r\n").unwrap();
+    Metrics::parse(body).get(name).unwrap_or_else(|| panic!("no {name}")) as u64
 }
 
 /// Pushes a snapshot to a node, as the operator does.

@@ -11,6 +11,7 @@ use groupcache_group::loader::{LoadError, LoadManyRequest, LoadRequest, Loader};
 use groupcache_group::metadata::Metadata;
 use groupcache_group::value::{Key, Outcome};
 use groupcache_launcher::ports::free_port;
+use groupcache_launcher::wait::Wait;
 use groupcache_member::configuration::{Database, LoaderKind, LoaderSettings};
 use groupcache_postgres::server::{self, Login, Tls};
 use groupcache_postgres::socket::ConnectionLimit;
@@ -23,7 +24,7 @@ use groupcache_sources::secrets::Secrets;
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::fixtures::{load_many, loaded, make_loader, settings};
 
@@ -38,15 +39,9 @@ const SETTINGS: &str =
     "logical_decoding_work_mem = 64kB\nssl = on\nlog_statement = all\nhba_file = 'data/logins'";
 
 /// Repeats a check until it succeeds. Its errors describe the current state.
-pub(crate) async fn until<T>(mut check: impl AsyncFnMut() -> Result<T, String>) -> T {
-    let began = Instant::now();
-    loop {
-        match check().await {
-            Ok(value) => return value,
-            Err(state) => assert!(began.elapsed() < Duration::from_secs(90), "{state}"),
-        }
-        sleep(Duration::from_millis(100)).await;
-    }
+pub(crate) async fn until<T>(check: impl AsyncFnMut() -> Result<T, String>) -> T {
+    let wait = Wait { limit: Duration::from_secs(90), pause: Duration::from_millis(100) };
+    wait.until_async(sleep, "a check to succeed", check).await.unwrap()
 }
 
 /// A database server with a certificate, which ends when this is dropped.
@@ -232,13 +227,11 @@ impl SqlLoader {
 
     /// Waits until a key has this answer.
     pub(crate) async fn wait_for(&self, key: &str, expected: &LoadResult) {
-        let waiting = async {
-            while self.get(key).await != *expected {
-                sleep(Duration::from_millis(50)).await;
-            }
-        };
-        let is_in_time = timeout(Duration::from_secs(60), waiting).await.is_ok();
-        assert!(is_in_time, "{key}: {:?}, not {expected:?}", self.get(key).await);
+        until(async || {
+            let found = self.get(key).await;
+            if found == *expected { Ok(()) } else { Err(format!("{key}: {found:?}, not {expected:?}")) }
+        })
+        .await;
     }
 }
 
