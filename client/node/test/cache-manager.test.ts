@@ -216,6 +216,7 @@ test("a removal that is not awaited comes before the later reads of its process"
   const proxy = await Proxy.start(t, ring.address(0));
   const { cache } = open(proxy.address);
   proxy.handle = async (request) => {
+    // Gives a read the time to overtake the removal. No event shows that a read waits, since it sends nothing.
     await sleep(isRemoval(request) ? 50 : 0);
     return proxy.forward(request);
   };
@@ -237,6 +238,7 @@ test("a removal that is not awaited does not take the value of a later set", asy
   const proxy = await Proxy.start(t, ring.address(0));
   const { cache } = open(proxy.address);
   proxy.handle = async (request) => {
+    // Gives both steps of a set the time to overtake the removal. A set that waits sends nothing either.
     await sleep(isRemoval(request) && !hasSourceVersion(request) ? 100 : 0);
     return proxy.forward(request);
   };

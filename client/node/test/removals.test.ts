@@ -138,6 +138,7 @@ test("a removal is pending from its abort on, so close waits for it or counts it
 test("close ends at the write timeout, even if slow repeats succeed", async (t) => {
   const { client, group, proxy } = await cutOff(t, { writeTimeoutMs: 300 });
   await assert.rejects(group.removeTags(Array.from({ length: 100 }, (_, index) => `slow ${index}`)), UNAVAILABLE);
+  // The latency of a slow node: the 100 repeats would take 2 s, and about 15 fit into the timeout.
   proxy.handle = () => sleep(20, {});
   await client.close();
   assert.ok(group.stats().lostRemovals > 50);
