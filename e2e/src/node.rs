@@ -22,6 +22,8 @@ use crate::wait;
 
 /// A node is ready once it has copied its share of the key-value entries, which takes half a minute on a starved host.
 const START_LIMIT: Duration = Duration::from_secs(120);
+/// A node that takes longer to exit has waited for something until its own timeout.
+const STOP_LIMIT: Duration = Duration::from_secs(30);
 /// How long a node keeps serving after SIGTERM. It is shorter than the 5 s between two address lookups of clients,
 /// because a failed connection makes them resolve again immediately.
 const DRAIN: &str = "2s";
@@ -331,7 +333,7 @@ impl Nodes {
     pub fn stop(&mut self, index: usize) -> Result<()> {
         let process = self.nodes[index].process()?;
         process.signal("TERM")?;
-        process.wait(START_LIMIT).map(drop)
+        process.wait(STOP_LIMIT).map(drop)
     }
 
     /// Restarts a node that has exited. Wait for it with [`Node::wait_ready`].
