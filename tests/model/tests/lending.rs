@@ -10,13 +10,7 @@ const STATES: usize = 2_000_000;
 fn scenario_for(rule: Rule) -> &'static str {
     match rule {
         Rule::N2Sequence | Rule::N3Unacknowledged | Rule::N3Latest => "lend-races",
-        Rule::N5Nested
-        | Rule::N6Order
-        | Rule::N6Recall
-        | Rule::C1Lease
-        | Rule::C2Sending
-        | Rule::C3Order
-        | Rule::C6Expiry => "lend-renewals",
+        Rule::N5Nested => "lend-renewals",
         Rule::N1Cached
         | Rule::N1RecordFirst
         | Rule::N1Eviction
@@ -28,7 +22,13 @@ fn scenario_for(rule: Rule) -> &'static str {
         | Rule::C4Handled
         | Rule::C5Overtaken
         | Rule::C8Sharing => "lend-recall",
-        Rule::N3Stream | Rule::C7Release => "lend-streams",
+        Rule::N3Stream
+        | Rule::N6Order
+        | Rule::C1Lease
+        | Rule::C1Lookup
+        | Rule::C2Sending
+        | Rule::C3Order
+        | Rule::C7Release => "lend-streams",
         Rule::N7Wait | Rule::N7NoLoans | Rule::N8Predecessor => "lend-restarts",
         Rule::N10Expired | Rule::N10OwnLease => "lend-idle",
         Rule::N11Replay

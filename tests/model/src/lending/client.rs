@@ -1,23 +1,10 @@
 //! The client in the model of near caches. Times are remaining ticks, and a value is the number of earlier Removes.
 
 use crate::lending::rules::{Rule, applies};
+use crate::lending::stream::{Loan, Message};
 
 /// The longest lease of a client.
 pub(super) const LEASE: u8 = 2;
-
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) struct Loan {
-    pub(super) value: u8,
-    pub(super) sequence: u8,
-}
-
-/// A message from the node.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Message {
-    Invalidation(u8),
-    Renewal(u8),
-    Answer(Loan),
-}
 
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct Client {
@@ -30,11 +17,14 @@ pub(super) struct Client {
     /// True if a Get has found a removed value, and checks the lease next.
     pub(super) has_found_old: bool,
     pub(super) has_released: bool,
+    /// The number of its requests to resume.
+    pub(super) attempt: u8,
+    pub(super) has_other_lease: bool,
 }
 
 impl Client {
-    pub(super) fn with_lease() -> Self {
-        Client { lease: LEASE, ..Client::default() }
+    pub(super) fn with_lease(copy: Option<Loan>) -> Self {
+        Client { lease: LEASE, copy, ..Client::default() }
     }
 
     pub(super) fn may_serve(&self, off: &[Rule]) -> bool {
@@ -52,21 +42,37 @@ impl Client {
             Message::Invalidation(sequence) => {
                 self.handled = self.handled.max(sequence);
                 self.copy = self.copy.filter(|copy| copy.sequence >= sequence);
+                self.has_found_old &= !applies(Rule::C1Lookup, off);
             }
             Message::Renewal(length) => {
-                if self.lease == 0 && applies(Rule::C6Expiry, off) {
-                    self.copy = None;
-                    self.has_found_old = false;
-                }
-                let age = self.heartbeat.take().filter(|_| applies(Rule::C2Sending, off)).unwrap_or(0);
-                self.lease = self.lease.max(length.saturating_sub(age));
+                let age = self.heartbeat.take().unwrap_or(LEASE);
+                let spent = if applies(Rule::C2Sending, off) { age } else { 0 };
+                self.lease = self.lease.max(length.saturating_sub(spent));
             }
             Message::Answer(loan) => {
-                let is_overtaken = self.handled > loan.sequence && applies(Rule::C5Overtaken, off);
-                if self.lease > 0 && !is_overtaken {
+                if self.handled <= loan.sequence || !applies(Rule::C5Overtaken, off) {
                     self.copy = Some(loan);
                 }
             }
         }
+    }
+
+    /// Starts the next attempt to resume, which comes with a heartbeat.
+    pub(super) fn resume(&mut self, off: &[Rule]) {
+        if applies(Rule::C11Suspend, off) {
+            self.lease = 0;
+        }
+        self.attempt += 1;
+        self.heartbeat = Some(0);
+    }
+
+    /// The model does not follow that lease any further.
+    pub(super) fn accept_other_lease(&mut self, off: &[Rule]) {
+        if applies(Rule::C12OtherLease, off) {
+            self.copy = None;
+            self.has_found_old = false;
+        }
+        self.lease = LEASE;
+        self.has_other_lease = true;
     }
 }

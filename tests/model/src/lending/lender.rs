@@ -1,7 +1,8 @@
 //! The node's process in the model of near caches. A loan takes several steps, because it shares no lock with purges.
 
-use crate::lending::client::{LEASE, Loan, Message};
+use crate::lending::client::LEASE;
 use crate::lending::rules::{Rule, applies};
+use crate::lending::stream::{Loan, Message, Stream};
 
 /// An invalidation that is awaited, and the rest of the holder's lease at that time.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -32,6 +33,12 @@ pub(super) struct Lender {
     pub(super) answer: Option<Answer>,
     pub(super) holder_lease: u8,
     pub(super) predecessor_leases: u8,
+    /// The last request to resume that has counted.
+    pub(super) attempt: u8,
+    /// True once the lease has ended for good, or if this process has never known it.
+    pub(super) is_released: bool,
+    /// The sequences of the last invalidation, and of the last one that the client has acknowledged.
+    pub(super) sent: u8,
     pub(super) acknowledged: u8,
     /// The recall of the oldest loans, until their records are freed.
     pub(super) recall: Option<Wait>,
@@ -59,7 +66,7 @@ impl Lender {
         matches!(self.answer, Some(Answer::Numbered(_) | Answer::Halfway(_)))
     }
 
-    pub(super) fn continue_loan(&mut self, stream: &mut Vec<Message>, off: &[Rule]) {
+    pub(super) fn continue_loan(&mut self, stream: &mut Stream, off: &[Rule]) {
         let records_first = applies(Rule::N1RecordFirst, off);
         self.answer = self.answer.and_then(|answer| match answer {
             Answer::Found(value) => Some(Answer::Numbered(Loan { value, sequence: self.sequence })),
@@ -70,14 +77,14 @@ impl Lender {
             Answer::Halfway(loan) if records_first => self.check(loan, off).then_some(Answer::Lent(loan)),
             Answer::Halfway(loan) => self.record(loan, off).then_some(Answer::Lent(loan)),
             Answer::Lent(loan) => {
-                stream.push(Message::Answer(loan));
+                stream.send(Message::Answer(loan));
                 None
             }
         });
     }
 
     fn record(&mut self, loan: Loan, off: &[Rule]) -> bool {
-        let lends = self.holder_lease > 0 && (self.stop.is_none() || !applies(Rule::N7NoLoans, off));
+        let lends = self.stop.is_none() || !applies(Rule::N7NoLoans, off);
         if lends {
             self.record = Some(loan.sequence);
         }
@@ -100,18 +107,21 @@ impl Lender {
         self.record.take_if(|loan| *loan < self.recalled_below || !applies(Rule::N3LentAgain, off));
     }
 
-    /// Sends an invalidation with the current sequence, unless the holder's lease has expired.
-    pub(super) fn invalidate(&self, stream: &mut Vec<Message>) -> Wait {
-        if self.holder_lease == 0 {
-            return Wait::default();
+    /// Sends an invalidation with the current sequence. Nobody waits for it if the holder's lease has expired.
+    pub(super) fn invalidate(&mut self, stream: &mut Stream, off: &[Rule]) -> Wait {
+        if self.holder_lease > 0 || applies(Rule::N10Expired, off) {
+            self.sent = self.sequence;
+            stream.send(Message::Invalidation(self.sent));
         }
-        stream.push(Message::Invalidation(self.sequence));
-        Wait { sequence: self.sequence, ticks: self.holder_lease }
+        match self.holder_lease {
+            0 => Wait::default(),
+            ticks => Wait { sequence: self.sequence, ticks },
+        }
     }
 
-    pub(super) fn recall_all(&mut self, stream: &mut Vec<Message>) -> Wait {
+    pub(super) fn recall_all(&mut self, stream: &mut Stream, off: &[Rule]) -> Wait {
         self.sequence += 1;
-        self.invalidate(stream)
+        self.invalidate(stream, off)
     }
 
     pub(super) fn acknowledge(&mut self, sequence: u8, off: &[Rule]) {
@@ -119,21 +129,32 @@ impl Lender {
         self.record.take_if(|loan| *loan < sequence || !applies(Rule::N3Latest, off));
     }
 
-    pub(super) fn renew(&mut self, own_lease: u8, stream: &mut Vec<Message>, off: &[Rule]) {
+    pub(super) fn renew(&mut self, own_lease: u8, stream: &mut Stream, off: &[Rule]) {
         let length = match self.stop {
             Some(_) => 0,
             None if applies(Rule::N5Nested, off) => LEASE.min(own_lease),
             None => LEASE,
         };
-        let is_new = self.holder_lease == 0 && length > 0;
         self.holder_lease = self.holder_lease.max(length);
-        if is_new {
-            // The records and the waits belong to the expired lease.
-            self.record = None;
-            if applies(Rule::N6Recall, off) {
-                self.recall_all(stream);
-            }
+        stream.send(Message::Renewal(length));
+        if stream.is_open && !applies(Rule::N6Order, off) {
+            stream.messages.rotate_right(1);
         }
-        stream.insert(if applies(Rule::N6Order, off) { stream.len() } else { 0 }, Message::Renewal(length));
+    }
+
+    /// Moves the lease to the stream of this attempt. An answer for the old stream is lost.
+    pub(super) fn resume(&mut self, attempt: u8, stream: &mut Stream, off: &[Rule]) {
+        self.attempt = attempt;
+        self.answer = None;
+        if self.acknowledged < self.sent && applies(Rule::N11Replay, off) {
+            stream.send(Message::Invalidation(self.sent));
+        }
+    }
+
+    /// Forgets the holder.
+    pub(super) fn release(&mut self, stream: &mut Stream) {
+        let Lender { cached, predecessor_leases, stop, .. } = *self;
+        *self = Lender { cached, predecessor_leases, stop, is_released: true, ..Lender::default() };
+        stream.is_open = false;
     }
 }

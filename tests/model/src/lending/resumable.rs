@@ -1,23 +1,53 @@
-//! The model of a lease that outlasts its expiry and its stream (N10 to N12, C9 to C12).
-//!
-//! Loans and purges take one step here; `system` interleaves their parts.
+//! The events in the life of a resumable lease. A frozen or partitioned party simply takes no steps while time passes.
 
 use crate::key_value::explorer::{Machine, Violation};
-use crate::lending::client::{LEASE, Loan, Message};
-use crate::lending::lender::Wait;
+use crate::lending::client::{Client, LEASE};
+use crate::lending::lender::{Answer, Lender, Wait};
 use crate::lending::rules::{Rule, applies};
+use crate::lending::stream::{Loan, Message, Stream};
+
+/// Something that can happen once in a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    Evict,
+    Recall,
+    /// The latest Remove does not reach the node. Only with this can the node's own lease expire.
+    Fence,
+    Disconnect,
+    Release,
+    Stop,
+    Restart,
+}
 
 #[derive(Clone, Copy)]
-pub(super) struct ResumeBounds {
-    /// Beside the copy that the client starts with.
+pub(super) struct Bounds {
+    pub(super) starts_with_copy: bool,
+    /// Beside that copy.
     pub(super) loans: u8,
     pub(super) removes: u8,
-    /// Beside those that come with a move.
+    /// Beside those that come with a move. Without any, time stands still.
     pub(super) heartbeats: u8,
-    /// How often the client moves to a new stream.
+    /// How often the client moves to a new stream. With moves, there would be too many states unless loans, purges and
+    /// reads took one step each, and Removes came one at a time.
     pub(super) moves: u8,
-    /// Whether the node's own lease can expire, and a Remove can fence it.
-    pub(super) fences: bool,
+    pub(super) faults: &'static [Fault],
+}
+
+impl Bounds {
+    fn interleaves(&self) -> bool {
+        self.moves == 0
+    }
+}
+
+pub(super) struct Setup {
+    pub(super) bounds: Bounds,
+    pub(super) off: Vec<Rule>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Target {
+    Key,
+    Tag,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -29,190 +59,268 @@ pub(super) enum Route {
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Remove {
+    Called,
+    Dropped,
+    /// It holds the lender's lock, and has found the client or not.
+    Searched(bool),
+    /// It holds that lock, and has taken its sequence too early.
+    Numbered,
     Waiting(Wait),
+    /// It cannot ask the process that has granted the lease.
+    WaitingOut(Wait),
     Fencing,
-}
-
-#[derive(Clone, Default, PartialEq, Eq, Hash)]
-struct Node {
-    own_lease: u8,
-    holder_lease: u8,
-    attempt: u8,
-    is_released: bool,
-    /// The sequence of the last loan, while the client is recorded.
-    record: Option<u8>,
-    sequence: u8,
-    acknowledged: u8,
-}
-
-#[derive(Clone, Default, PartialEq, Eq, Hash)]
-struct Client {
-    lease: u8,
-    copy: Option<Loan>,
-    handled: u8,
-    /// The age of the heartbeat that has no answer yet.
-    heartbeat: Option<u8>,
-    attempt: u8,
-    has_other_lease: bool,
+    Done,
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct Resumable {
-    node: Node,
+    node: Lender,
+    /// The node's own lease, as the voters know it.
+    own_lease: u8,
+    /// That of its previous process, which a release does not end (G7).
+    previous_lease: u8,
     client: Client,
-    /// The messages on the client's current stream.
-    stream: Vec<Message>,
+    stream: Stream,
     /// True if that stream is about to answer with the id of another lease.
     is_replaced: bool,
-    is_heartbeat_in_transit: bool,
     /// Requests to resume, with their attempts. They arrive in any order.
     resumes: Vec<(u8, Route)>,
-    remove: Option<Remove>,
+    is_heartbeat_in_transit: bool,
+    removes: Vec<Remove>,
     /// The oldest value that a Get may return.
     floor: u8,
     loans: u8,
     heartbeats: u8,
+    /// One bit for each [`Fault`] so far.
+    faults: u8,
 }
 
 #[derive(Debug)]
 pub(super) enum Event {
     Tick,
     RenewOwnLease,
-    Lend,
+    ReleaseOwnLease,
+    Get,
+    ContinueLoan,
+    FreeRecalled,
     SendHeartbeat,
     Renew,
-    Deliver,
+    Deliver(usize),
     DeliverOtherLease,
-    Acknowledge,
+    Acknowledge(u8),
+    ReceiveRelease,
     Move(Route),
     ReceiveResume(usize),
     OldStreamTakesMessage,
-    Purge,
-    Fence,
-    EndRemove,
+    FindOldCopy,
+    CallRemove,
+    ContinueRemove(usize, Target),
+    Happen(Fault),
 }
 
 impl Resumable {
-    fn is_connected(&self) -> bool {
-        self.node.attempt == self.client.attempt && !self.node.is_released
+    fn has_had(&self, fault: Fault) -> bool {
+        self.faults & (1 << fault as u8) != 0
     }
 
-    fn send(&mut self, message: Message) {
-        if self.is_connected() {
-            self.stream.push(message);
+    fn has_old_copy(&self) -> bool {
+        self.client.copy.is_some_and(|copy| copy.value < self.floor)
+    }
+
+    fn may_continue(&self, remove: Remove, off: &[Rule]) -> bool {
+        match remove {
+            Remove::Waiting(wait) => self.node.is_over(wait) || !applies(Rule::N4Wait, off),
+            Remove::WaitingOut(wait) => wait.ticks == 0,
+            Remove::Fencing => self.own_lease.max(self.previous_lease) == 0,
+            Remove::Done => false,
+            _ => true,
         }
     }
 
-    fn invalidate(&mut self, off: &[Rule]) -> Wait {
-        if self.node.record.is_none() || (self.node.holder_lease == 0 && !applies(Rule::N10Expired, off)) {
-            return Wait::default();
-        }
-        self.node.sequence += 1;
-        self.send(Message::Invalidation(self.node.sequence));
-        Wait { sequence: self.node.sequence, ticks: self.node.holder_lease }
-    }
-
-    fn renew(&mut self) {
-        self.node.holder_lease = self.node.holder_lease.max(self.node.own_lease);
-        self.send(Message::Renewal(self.node.own_lease));
-    }
-
-    fn tick(&mut self, fences: bool) {
-        self.node.own_lease = self.node.own_lease.saturating_sub(fences.into());
-        self.node.holder_lease = self.node.holder_lease.saturating_sub(1);
-        self.client.lease = self.client.lease.saturating_sub(1);
-        self.client.heartbeat = self.client.heartbeat.map(|age| LEASE.min(age + 1));
-        if let Some(Remove::Waiting(wait)) = &mut self.remove {
-            wait.tick();
-        }
-    }
-
-    fn deliver(&mut self) {
-        let client = &mut self.client;
-        match self.stream.remove(0) {
-            Message::Invalidation(sequence) => {
-                client.handled = client.handled.max(sequence);
-                client.copy = client.copy.filter(|copy| copy.sequence >= sequence);
+    fn continue_remove(&mut self, at: usize, target: Target, off: &[Rule]) -> Remove {
+        let node = &mut self.node;
+        let is_holder = match self.removes[at] {
+            Remove::Called if !applies(Rule::N2Sequence, off) => {
+                node.sequence += 1;
+                return Remove::Numbered;
             }
-            Message::Renewal(length) => {
-                let age = client.heartbeat.take().unwrap_or(LEASE);
-                client.lease = client.lease.max(length.saturating_sub(age));
+            Remove::Called => {
+                node.cached.take_if(|_| applies(Rule::N2DropFirst, off));
+                return Remove::Dropped;
             }
-            Message::Answer(loan) => client.copy = Some(loan),
+            Remove::Dropped if target == Target::Tag => return Remove::Searched(applies(Rule::N2Tags, off)),
+            Remove::Dropped => return Remove::Searched(node.find_holder(off)),
+            Remove::Searched(is_holder) => {
+                node.sequence += 1;
+                is_holder
+            }
+            Remove::Numbered => {
+                node.cached = None;
+                node.find_holder(off)
+            }
+            _ => {
+                self.floor = self.floor.max(at as u8 + 1);
+                return Remove::Done;
+            }
+        };
+        node.cached.take_if(|_| !applies(Rule::N2DropFirst, off));
+        match node.predecessor_leases {
+            0 if is_holder => Remove::Waiting(node.invalidate(&mut self.stream, off)),
+            ticks => Remove::WaitingOut(Wait { sequence: 0, ticks }),
         }
+    }
+
+    fn happen(&mut self, fault: Fault, off: &[Rule]) {
+        self.faults |= 1 << fault as u8;
+        let node = &mut self.node;
+        match fault {
+            Fault::Evict => {
+                node.cached = None;
+                node.record.take_if(|_| !applies(Rule::N1Eviction, off));
+            }
+            Fault::Recall => {
+                node.recalled_below = node.sequence + 1;
+                node.recall = Some(node.recall_all(&mut self.stream, off));
+            }
+            Fault::Fence => {
+                self.removes.pop();
+                self.removes.push(Remove::Fencing);
+            }
+            Fault::Disconnect if applies(Rule::N3Stream, off) => self.stream.is_open = false,
+            Fault::Disconnect => node.release(&mut self.stream),
+            Fault::Release => self.client.has_released = true,
+            Fault::Stop => node.stop = Some(node.recall_all(&mut self.stream, off)),
+            Fault::Restart => {
+                self.previous_lease = std::mem::take(&mut self.own_lease);
+                let predecessor_leases = if applies(Rule::N8Predecessor, off) { LEASE } else { 0 };
+                *node = Lender { predecessor_leases, ..Lender::default() };
+                node.release(&mut self.stream);
+                for remove in &mut self.removes {
+                    if let Remove::Waiting(wait) = *remove {
+                        *remove = Remove::WaitingOut(wait);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Takes the remaining steps of a loan or a purge, and reads the copy.
+    fn finish_steps(&mut self, off: &[Rule]) {
+        while self.node.answer.is_some() {
+            self.node.continue_loan(&mut self.stream, off);
+        }
+        while let Some(Remove::Dropped | Remove::Searched(_) | Remove::Numbered) = self.removes.last() {
+            let at = self.removes.len() - 1;
+            self.removes[at] = self.continue_remove(at, Target::Key, off);
+        }
+        self.client.has_found_old = self.has_old_copy();
+    }
+
+    fn renew_own_lease(&mut self, off: &[Rule]) {
+        if self.own_lease == 0 && self.node.record.is_some() && applies(Rule::N10OwnLease, off) {
+            self.node.recall_all(&mut self.stream, off);
+        }
+        self.own_lease = LEASE;
     }
 
     fn move_client(&mut self, route: Route, off: &[Rule]) {
-        if applies(Rule::C11Suspend, off) {
-            self.client.lease = 0;
-        }
+        self.client.resume(off);
         if applies(Rule::C11OldStream, off) {
-            self.stream.clear();
+            self.stream.messages.clear();
         }
-        self.client.attempt += 1;
-        self.client.heartbeat = Some(0);
-        self.is_heartbeat_in_transit = false;
+        self.stream.is_open = false;
         self.is_replaced = route == Route::OtherNode;
         self.resumes.push((self.client.attempt, route));
     }
 
     fn receive_resume(&mut self, at: usize, off: &[Rule]) {
         let (attempt, route) = self.resumes.remove(at);
+        let is_latest = attempt == self.client.attempt;
         if attempt <= self.node.attempt && applies(Rule::N12Attempt, off) {
             return;
         }
         if route == Route::OtherNode {
-            self.node = Node { own_lease: self.node.own_lease, is_released: true, ..Node::default() };
+            self.node.release(&mut self.stream);
         } else if self.node.is_released {
-            self.is_replaced |= attempt == self.client.attempt;
+            self.is_replaced |= is_latest;
         } else {
-            self.node.attempt = attempt;
-            if self.node.acknowledged < self.node.sequence && applies(Rule::N11Replay, off) {
-                self.send(Message::Invalidation(self.node.sequence));
-            }
-            self.renew();
+            self.stream.is_open = is_latest;
+            self.node.resume(attempt, &mut self.stream, off);
+            self.node.renew(self.own_lease, &mut self.stream, off);
         }
     }
 
-    fn may_end(&self, remove: Remove) -> bool {
-        match remove {
-            Remove::Waiting(wait) => {
-                wait.ticks == 0 || self.node.holder_lease == 0 || self.node.acknowledged >= wait.sequence
+    fn tick(&mut self, setup: &Setup) {
+        self.node.tick();
+        self.client.tick();
+        self.previous_lease = self.previous_lease.saturating_sub(1);
+        self.own_lease = self.own_lease.saturating_sub(setup.bounds.faults.contains(&Fault::Fence).into());
+        for remove in &mut self.removes {
+            if let Remove::Waiting(wait) | Remove::WaitingOut(wait) = remove {
+                wait.tick();
             }
-            Remove::Fencing => self.node.own_lease == 0,
+        }
+    }
+
+    /// The last sequence that the client has acknowledged.
+    fn last_acknowledgement(&self, off: &[Rule]) -> u8 {
+        match self.stream.messages.first() {
+            Some(Message::Invalidation(next)) if !applies(Rule::C4Handled, off) => *next,
+            _ => self.client.handled,
         }
     }
 }
 
 impl Machine for Resumable {
-    type Setup = (ResumeBounds, Vec<Rule>);
+    type Setup = Setup;
     type Event = Event;
 
-    fn start(_: &Self::Setup) -> Self {
-        let node = Node { own_lease: LEASE, holder_lease: LEASE, record: Some(0), ..Node::default() };
-        let client = Client { lease: LEASE, copy: Some(Loan { value: 0, sequence: 0 }), ..Client::default() };
-        Resumable { node, client, ..Resumable::default() }
+    fn start(setup: &Setup) -> Self {
+        let copy = Some(Loan { value: 0, sequence: 0 }).filter(|_| setup.bounds.starts_with_copy);
+        let record = copy.map(|copy| copy.sequence);
+        Resumable {
+            node: Lender { cached: Some(0), holder_lease: LEASE, record, ..Lender::default() },
+            own_lease: LEASE,
+            client: Client::with_lease(copy),
+            stream: Stream { messages: Vec::new(), is_open: true },
+            ..Resumable::default()
+        }
     }
 
-    fn events(&self, (bounds, off): &Self::Setup, visit: &mut impl FnMut(Event)) {
+    fn events(&self, Setup { bounds, off }: &Setup, visit: &mut impl FnMut(Event)) {
         let Resumable { node, client, .. } = self;
         let mut offer = |is_possible: bool, event| {
             if is_possible {
                 visit(event);
             }
         };
-        offer(true, Event::Tick);
-        // Each expiry of the node's lease can take a sequence, so they need a bound.
-        offer(self.remove != Some(Remove::Fencing) && node.sequence <= bounds.removes, Event::RenewOwnLease);
-        if self.is_connected() {
-            offer(self.loans < bounds.loans && node.own_lease > 0, Event::Lend);
-            offer(client.heartbeat.is_none() && self.heartbeats < bounds.heartbeats, Event::SendHeartbeat);
-            offer(self.is_heartbeat_in_transit, Event::Renew);
-            offer(client.handled > node.acknowledged, Event::Acknowledge);
+        offer(node.answer.is_none() && self.loans < bounds.loans && self.stream.is_open, Event::Get);
+        offer(node.answer.is_some(), Event::ContinueLoan);
+        let has_lock = |remove: &Remove| matches!(remove, Remove::Searched(_) | Remove::Numbered);
+        if let Some(at) = self.removes.iter().position(has_lock) {
+            return offer(true, Event::ContinueRemove(at, Target::Key));
         }
-        if !self.stream.is_empty() {
-            offer(true, Event::Deliver);
-            offer(node.attempt > 0 && !applies(Rule::N11OldStream, off), Event::OldStreamTakesMessage);
+        offer(bounds.heartbeats > 0, Event::Tick);
+        let is_member = node.stop.is_none() && !self.removes.contains(&Remove::Fencing);
+        // Each expiry of the node's lease can take a sequence, so they need a bound.
+        let may_renew = is_member && (self.own_lease > 0 || node.sequence <= bounds.removes);
+        offer(may_renew && self.own_lease < LEASE, Event::RenewOwnLease);
+        let is_over = |wait: Option<Wait>, rule: Rule| {
+            wait.is_some_and(|wait| node.is_over(wait) || !applies(rule, off))
+        };
+        offer(self.own_lease > 0 && is_over(node.stop, Rule::N7Wait), Event::ReleaseOwnLease);
+        offer(is_over(node.recall, Rule::N3Recall), Event::FreeRecalled);
+        offer(client.heartbeat.is_none() && self.heartbeats < bounds.heartbeats, Event::SendHeartbeat);
+        offer(!client.has_found_old && self.has_old_copy(), Event::FindOldCopy);
+        for at in 0..self.stream.messages.len() {
+            offer(at == 0 || !applies(Rule::C3Order, off), Event::Deliver(at));
+        }
+        if self.stream.is_open && !node.is_lending() {
+            offer(self.is_heartbeat_in_transit, Event::Renew);
+            offer(client.has_released, Event::ReceiveRelease);
+            for sequence in node.acknowledged + 1..=self.last_acknowledgement(off) {
+                offer(true, Event::Acknowledge(sequence));
+            }
         }
         offer(self.is_replaced, Event::DeliverOtherLease);
         for route in [Route::SameNode, Route::OtherNode] {
@@ -221,29 +329,35 @@ impl Machine for Resumable {
         for at in 0..self.resumes.len() {
             offer(true, Event::ReceiveResume(at));
         }
-        if let Some(remove) = self.remove {
-            offer(self.may_end(remove), Event::EndRemove);
-        } else if self.floor < bounds.removes {
-            offer(true, Event::Purge);
-            offer(bounds.fences, Event::Fence);
+        let has_old_stream = node.attempt > 0 && !applies(Rule::N11OldStream, off);
+        offer(has_old_stream && !self.stream.messages.is_empty(), Event::OldStreamTakesMessage);
+        let may_remove = bounds.interleaves() || self.removes.len() == self.floor.into();
+        offer(may_remove && self.removes.len() < bounds.removes.into(), Event::CallRemove);
+        for (at, remove) in self.removes.iter().enumerate() {
+            offer(self.may_continue(*remove, off), Event::ContinueRemove(at, Target::Key));
+            offer(*remove == Remove::Dropped, Event::ContinueRemove(at, Target::Tag));
+        }
+        for fault in bounds.faults.iter().filter(|fault| !self.has_had(**fault)) {
+            offer(
+                *fault != Fault::Fence || self.removes.last() == Some(&Remove::Called),
+                Event::Happen(*fault),
+            );
         }
     }
 
-    fn apply(&mut self, (bounds, off): &Self::Setup, event: &Event) {
+    fn apply(&mut self, setup: &Setup, event: &Event) {
+        let off = &setup.off;
         match *event {
-            Event::Tick => self.tick(bounds.fences),
-            Event::RenewOwnLease => {
-                if self.node.own_lease == 0 && applies(Rule::N10OwnLease, off) {
-                    self.invalidate(off);
-                }
-                self.node.own_lease = LEASE;
-            }
-            Event::Lend => {
+            Event::Tick => self.tick(setup),
+            Event::RenewOwnLease => self.renew_own_lease(off),
+            Event::ReleaseOwnLease => self.own_lease = 0,
+            Event::Get => {
                 self.loans += 1;
-                self.node.record = Some(self.node.sequence);
-                let value = self.floor + u8::from(matches!(self.remove, Some(Remove::Waiting(_))));
-                self.send(Message::Answer(Loan { value, sequence: self.node.sequence }));
+                let value = *self.node.cached.get_or_insert(self.removes.len() as u8);
+                self.node.answer = Some(Answer::Found(value));
             }
+            Event::ContinueLoan => self.node.continue_loan(&mut self.stream, off),
+            Event::FreeRecalled => self.node.free_recalled(off),
             Event::SendHeartbeat => {
                 self.heartbeats += 1;
                 self.client.heartbeat = Some(0);
@@ -251,37 +365,37 @@ impl Machine for Resumable {
             }
             Event::Renew => {
                 self.is_heartbeat_in_transit = false;
-                self.renew();
+                self.node.renew(self.own_lease, &mut self.stream, off);
             }
-            Event::Deliver => self.deliver(),
-            Event::DeliverOtherLease => {
-                self.client.copy.take_if(|_| applies(Rule::C12OtherLease, off));
-                self.client.lease = LEASE;
-                self.client.has_other_lease = true;
-            }
-            Event::Acknowledge => {
-                self.node.acknowledged = self.client.handled;
-                self.node.record.take_if(|loan| *loan < self.client.handled);
-            }
+            Event::Deliver(at) => self.client.handle(self.stream.messages.remove(at), off),
+            Event::DeliverOtherLease => self.client.accept_other_lease(off),
+            Event::Acknowledge(sequence) => self.node.acknowledge(sequence, off),
+            Event::ReceiveRelease => self.node.release(&mut self.stream),
             Event::Move(route) => self.move_client(route, off),
             Event::ReceiveResume(at) => self.receive_resume(at, off),
-            Event::OldStreamTakesMessage => _ = self.stream.remove(0),
-            Event::Purge => self.remove = Some(Remove::Waiting(self.invalidate(off))),
-            Event::Fence => self.remove = Some(Remove::Fencing),
-            Event::EndRemove => {
-                self.remove = None;
-                self.floor += 1;
-            }
+            Event::OldStreamTakesMessage => _ = self.stream.messages.remove(0),
+            Event::FindOldCopy => self.client.has_found_old = true,
+            Event::CallRemove => self.removes.push(Remove::Called),
+            Event::ContinueRemove(at, target) => self.removes[at] = self.continue_remove(at, target, off),
+            Event::Happen(fault) => self.happen(fault, off),
+        }
+        self.is_heartbeat_in_transit &= self.stream.is_open;
+        // K3 and K5.
+        self.node.cached.take_if(|_| self.own_lease == 0);
+        if !setup.bounds.interleaves() {
+            self.finish_steps(off);
         }
     }
 
-    fn violation(&self, _: &Self::Setup) -> Option<Violation> {
-        let has_old_copy = self.client.copy.is_some_and(|copy| copy.value < self.floor);
-        (has_old_copy && self.client.lease > 0).then_some(Violation::OldValue)
+    fn violation(&self, Setup { off, .. }: &Setup) -> Option<Violation> {
+        let is_old = |message: &Message| matches!(message, Message::Answer(loan) if loan.value < self.floor);
+        let shares_old = !applies(Rule::C8Sharing, off) && self.stream.messages.iter().any(is_old);
+        (shares_old || (self.client.has_found_old && self.client.may_serve(off)))
+            .then_some(Violation::OldValue)
     }
 
-    fn is_success(&self, (bounds, _): &Self::Setup) -> bool {
-        let serves = self.client.copy.is_some() && self.client.lease > 0;
+    fn is_success(&self, Setup { bounds, off }: &Setup) -> bool {
+        let serves = self.client.copy.is_some() && self.client.may_serve(off);
         serves && self.floor == bounds.removes && self.client.attempt == bounds.moves
     }
 }
