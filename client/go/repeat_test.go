@@ -199,16 +199,6 @@ func TestOnlyANodeThatKnowsItsGroupsCanRefuseARepeat(t *testing.T) {
 	}
 }
 
-func TestANodeThatIgnoresAttemptsGetsNoRepeat(t *testing.T) {
-	runRepeatTest(t, func(r *repeatTest) {
-		r.node.owners.Time = nil
-		r.connect(groupcache.Config{})
-		r.group.Set(r.canceled, "a", "v")
-		r.expect(time.Minute, 1, 0)
-		r.expectWrites(0)
-	})
-}
-
 func TestRepeatsCanBeDisabled(t *testing.T) {
 	runRepeatTest(t, func(r *repeatTest) {
 		r.connect(groupcache.Config{DisableRepeatedRemovals: true})

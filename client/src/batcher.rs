@@ -4,13 +4,12 @@
 //! each Get falls back to a unary call.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use groupcache_proto::cache as wire;
 use groupcache_proto::cache::batch_call::Wanted;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, watch};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 pub(crate) use crate::batcher::body_limit::BodyLimit;
 use crate::batcher::calls::Calls;
@@ -38,10 +37,6 @@ mod stream_state;
 /// The maximum response size in bytes: eight times the largest value that a group can allow.
 pub(crate) const MAX_ANSWER_BYTES: usize = 64 << 20;
 
-/// How long a call waits for a slot before another stream is opened. Cache hits complete faster than this, so the calls
-/// holding the slots must be waiting for loads.
-const SLOT_WAIT_TIMEOUT: Duration = Duration::from_millis(20);
-
 /// The maximum number of open calls of each depth. Further calls wait in the client.
 const MAX_OPEN_CALLS: usize = 8192;
 
@@ -58,8 +53,6 @@ pub(crate) struct Batcher {
     pub(crate) goaway: Arc<Goaways>,
     /// Signals that a stream has ended.
     ended: Notify,
-    /// Signals that calls are queued but the stream has no free slot.
-    full: Notify,
     /// The key owners that the node last reported, or `None` until its first response.
     owners: watch::Sender<Option<Arc<wire::Owners>>>,
     /// The first reading comes with the owners, and later ones with the results of writes.
@@ -77,7 +70,6 @@ impl Batcher {
             liveness: Liveness::default(),
             goaway: Arc::default(),
             ended: Notify::new(),
-            full: Notify::new(),
             owners: watch::Sender::default(),
             clocks: NodeClocks::default(),
         }
@@ -100,12 +92,7 @@ impl Batcher {
         let left = deadline.saturating_duration_since(Instant::now());
         // A deadline of 0 would mean the longest time that the node allows.
         let left = u64::try_from(left.as_millis()).unwrap_or(u64::MAX).max(1);
-        let (id, answer) = {
-            let mut calls = self.calls.lock();
-            let queued = calls.enqueue(options, wanted, left)?;
-            self.signal_if_full(&calls);
-            queued
-        };
+        let (id, answer) = self.calls.lock().enqueue(options, wanted, left)?;
         self.liveness.expect_response();
         let mut guard = WithdrawOnDrop { batcher: self, id, is_answered: false };
         let Ok(answer) = timeout_at(deadline, answer).await else {
@@ -151,28 +138,6 @@ impl Batcher {
         }
     }
 
-    fn signal_if_full(&self, calls: &Calls) {
-        if calls.is_full() {
-            self.full.notify_one();
-        }
-    }
-
-    /// Returns once a call has waited too long for a slot. `overdue` is the ID of the last such call. If there are
-    /// many, the next stream fills up immediately and another is opened without delay.
-    async fn wait_until_blocked(&self, overdue: &mut u64) {
-        loop {
-            self.full.notified().await;
-            if !self.calls.lock().is_blocked(*overdue) {
-                let last = self.calls.lock().last_id;
-                sleep(SLOT_WAIT_TIMEOUT).await;
-                *overdue = last;
-            }
-            if self.calls.lock().is_blocked(*overdue) {
-                return;
-            }
-        }
-    }
-
     /// Fails the calls sent on `stream`, or the unsent calls if it is `None`.
     fn fail_calls(&self, stream: Option<u64>, reason: &str) {
         let mut calls = self.calls.lock();
@@ -211,9 +176,7 @@ struct WithdrawOnDrop<'a> {
 impl Drop for WithdrawOnDrop<'_> {
     fn drop(&mut self) {
         if !self.is_answered {
-            let mut calls = self.batcher.calls.lock();
-            calls.withdraw(self.id);
-            self.batcher.signal_if_full(&calls);
+            self.batcher.calls.lock().withdraw(self.id);
         }
     }
 }

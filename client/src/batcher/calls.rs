@@ -12,15 +12,11 @@ use tonic::{Code, Status};
 
 use crate::batcher::heartbeats::Heartbeats;
 use crate::batcher::pending::{CallAnswer, CallError, CallOptions, CallResult, Loans, PendingCall};
-use crate::batcher::stream_state::{Method, StreamState};
+use crate::batcher::stream_state::StreamState;
 use crate::error::Failure;
 use crate::getter::Getter;
 use crate::leased::Lease;
 use crate::trace::TraceContext;
-
-/// The maximum number of streams with in-flight calls. A node accepts 128 concurrent HTTP/2 streams per connection; the
-/// rest are left for Sets, Removes and Fills.
-const MAX_STREAMS: usize = 32;
 
 /// The size of calls at which a message is full: a quarter of the largest message that a node accepts. A call with
 /// larger keys is sent as a unary call.
@@ -95,7 +91,7 @@ impl Calls {
         if self.is_retired() {
             return Err(CallError::Failed(Failure::StreamLost("the connection is closing".to_owned())));
         }
-        if !self.is_open() || (has_getter && self.rejection.is_some()) {
+        if !self.is_open() {
             return Err(self.without_stream(getter));
         }
         self.last_id += 1;
@@ -130,8 +126,8 @@ impl Calls {
 
     /// Queues a call without keys, which the node answers at once. Returns false if that is not possible.
     pub(super) fn probe(&mut self) -> bool {
-        let has_slot = self.streams.get(&self.current).is_some_and(StreamState::has_free_slot);
-        let Some(group) = self.probe_group.clone().filter(|_| has_slot) else { return false };
+        let takes_calls = self.streams.get(&self.current).is_some_and(|stream| !stream.is_draining);
+        let Some(group) = self.probe_group.clone().filter(|_| takes_calls) else { return false };
         let options = CallOptions { group: &group, getter: None, depth: 0 };
         self.probe_id = self.enqueue(options, Wanted::Keys(wire::Keys::default()), 0).ok().map(|(id, _)| id);
         self.probe_id.is_some()
@@ -162,7 +158,7 @@ impl Calls {
         }
         CallError::Failed(Failure::Status(match &self.rejection {
             Some(status) if lacks_method(status) => Status::unavailable(
-                "getters need groupcache.v1.SessionService: upgrade the node, or route that service through your proxy",
+                "getters need groupcache.v1.SessionService: route that service through your proxy",
             ),
             Some(status) => status.clone(),
             None => Status::unavailable("no stream to the node is open"),
@@ -175,22 +171,9 @@ impl Calls {
         if self.admission == Admission::Retired && self.queued == 0 && !stream.is_draining {
             stream.drain();
         }
-        if (self.queued > 0 && stream.has_free_slot()) || stream.has_message() || stream.is_finished() {
+        if (self.queued > 0 && !stream.is_draining) || stream.has_message() || stream.is_finished() {
             stream.wake_writer();
         }
-    }
-
-    /// True if calls are queued for a Batch stream that has no free slot.
-    pub(super) fn is_full(&self) -> bool {
-        let is_full = |stream: &StreamState| stream.method == Method::Batch && !stream.has_free_slot();
-        self.queued > 0 && self.streams.get(&self.current).is_some_and(is_full)
-    }
-
-    /// True if the stream is full, a call up to this id is in the queue, and another stream may be opened for it.
-    pub(super) fn is_blocked(&self, id: u64) -> bool {
-        let first = self.queue.front().and_then(|group| group.calls.first());
-        let streams = self.streams.values().filter(|stream| stream.in_flight > 0).count();
-        self.is_full() && first.is_some_and(|call| call.id <= id) && streams < MAX_STREAMS
     }
 
     /// The next message of a stream, with as many calls as fit into it; `None` if there is nothing to send.
@@ -201,13 +184,13 @@ impl Calls {
         let lease = heartbeats.map(|heartbeats| (heartbeats.lease.clone(), heartbeats.record_calls()));
         let mut groups = Vec::new();
         let mut bytes = size_of_val(stream.withdrawn.as_slice());
-        while stream.has_free_slot()
+        while !stream.is_draining
             && bytes < MESSAGE_BYTES
             && let Some(mut group) = self.queue.pop_front()
         {
             let mut to_send = 0;
             group.calls.retain(|call| {
-                if !stream.has_free_slot() || bytes >= MESSAGE_BYTES {
+                if bytes >= MESSAGE_BYTES {
                     return true;
                 }
                 self.queued -= 1;
@@ -314,10 +297,10 @@ impl Calls {
 
     /// Starts accepting calls once the node has responded on the current stream, unless the connection is retired.
     pub(super) fn open(&mut self, number: u64) {
-        let Some(stream) = self.streams.get(&number).filter(|_| number == self.current) else { return };
-        if stream.method == Method::Session {
-            self.rejection = None;
+        if number != self.current || !self.streams.contains_key(&number) {
+            return;
         }
+        self.rejection = None;
         if self.admission == Admission::Closed {
             self.admission = Admission::Open;
         }

@@ -1,22 +1,19 @@
-//! Keeps a stream to one node open: a Session, or a Batch if the node or a proxy does not offer Sessions.
+//! Keeps a Session stream to one node open. While that is rejected, Gets are unary calls.
 //!
 //! The stream is replaced when the token changes, or the node or a proxy announces that it will close the connection.
-//! Calls and getters that are in flight finish on the old one. A Batch is also replaced when Gets that wait for loads
-//! hold all of its slots, which avoids head-of-line blocking.
+//! Calls and getters that are in flight finish on the old one.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join;
 use tokio::time::{Instant, sleep, timeout};
-use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::batcher::Batcher;
 use crate::batcher::calls::lacks_method;
 use crate::batcher::liveness::{self, UNRESPONSIVE};
 use crate::batcher::stream::{CallStream, StreamEnd, end_reason};
-use crate::batcher::stream_state::Method;
 use crate::config::Builder;
 use crate::error::is_not_started;
 
@@ -24,8 +21,8 @@ use crate::error::is_not_started;
 /// the token yet.
 const REJECTED_BACKOFF: Duration = Duration::from_secs(1);
 
-/// The retry delay for an address that serves neither stream, as behind a proxy whose routes may change.
-const UNIMPLEMENTED_BACKOFF: Duration = Duration::from_secs(60);
+/// The retry delay for an address that does not offer Sessions, as behind a proxy whose routes may change.
+const NOT_OFFERED_BACKOFF: Duration = Duration::from_secs(60);
 
 /// A connection that ends sooner, without having carried a call, has not worked.
 const MIN_LIFETIME: Duration = Duration::from_millis(100);
@@ -89,11 +86,9 @@ async fn replace_streams(
     opening: &mut Option<u64>,
 ) -> Disconnect {
     let connected = Instant::now();
-    let mut overdue = 0;
-    let mut method = Method::Session;
     let mut may_retry = false;
     loop {
-        let (stream, ended) = CallStream::begin(batcher.clone(), method, config.token.clone());
+        let (stream, ended) = CallStream::begin(batcher.clone(), config.token.clone());
         *opening = Some(stream.number);
         // The last stream can break just when it is replaced.
         if batcher.is_retired() {
@@ -111,7 +106,6 @@ async fn replace_streams(
                     biased;
                     end = ended => end,
                     _ = join(batcher.goaway.next(), sleep(MIN_AGE_AT_GOAWAY)) => Ok(StreamEnd::Reopen),
-                    () = batcher.wait_until_blocked(&mut overdue) => continue,
                     () = liveness::monitor(batcher, channel, config) => return Disconnect::Unresponsive,
                 };
                 if let Ok(StreamEnd::Reconnect(reason)) = end {
@@ -128,19 +122,12 @@ async fn replace_streams(
                 return Disconnect::Failed(end_reason(&status));
             }
             Err(status) => {
-                let is_unimplemented = status.code() == Code::Unimplemented;
-                let tries_batch = method == Method::Session && lacks_method(&status);
+                let backoff = if lacks_method(&status) { NOT_OFFERED_BACKOFF } else { REJECTED_BACKOFF };
                 // The unary calls will return the node's own error to the application.
                 batcher.calls.lock().reject(status);
-                if tries_batch {
-                    method = Method::Batch;
-                    continue;
-                }
                 batcher.give_up_on_owners();
-                sleep(if is_unimplemented { UNIMPLEMENTED_BACKOFF } else { REJECTED_BACKOFF }).await;
+                sleep(backoff).await;
             }
         }
-        // The next stream may reach a newer node.
-        method = Method::Session;
     }
 }

@@ -22,7 +22,7 @@ const MAX_TEXT_BYTES: usize = 1024;
 
 #[derive(Debug)]
 struct Attempt {
-    /// Larger values are announced first. 0 if the node does not support that.
+    /// Larger values are announced first. 0: no limit.
     announce_above_bytes: usize,
     /// The getter is dropped when none of its keys is needed any more.
     _task: Arc<AbortOnDropHandle<()>>,

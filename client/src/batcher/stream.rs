@@ -20,12 +20,14 @@ use tonic::{Request, Status, Streaming};
 use crate::batcher::codec::SessionCodec;
 use crate::batcher::heartbeats::Heartbeats;
 use crate::batcher::liveness::UNRESPONSIVE;
-use crate::batcher::stream_state::{Method, StreamState};
+use crate::batcher::stream_state::StreamState;
 use crate::batcher::{Batcher, MAX_ANSWER_BYTES};
 use crate::error::{is_connection_failure, root_cause};
 use crate::getter::{Getter, KeyResult};
 use crate::token::Token;
 use crate::zone::Zone;
+
+const SESSION_PATH: &str = "/groupcache.v1.SessionService/Session";
 
 /// What to do when a stream has ended.
 pub(super) enum StreamEnd {
@@ -39,7 +41,6 @@ pub(super) enum StreamEnd {
 pub(super) struct CallStream {
     batcher: Arc<Batcher>,
     pub(super) number: u64,
-    method: Method,
     token: Option<(Token, MetadataValue<Ascii>)>,
     codec: SessionCodec,
     /// Wakes the writer.
@@ -52,17 +53,16 @@ impl CallStream {
     /// Creates the stream on which the batcher sends its calls from now on.
     pub(super) fn begin(
         batcher: Arc<Batcher>,
-        method: Method,
         token: Option<Token>,
     ) -> (Arc<Self>, oneshot::Receiver<StreamEnd>) {
         let (end, ended) = oneshot::channel();
         let header = token.as_ref().map(Token::header);
         let token = token.zip(header);
         let wake = Arc::new(Notify::new());
-        let number = batcher.calls.lock().begin_stream(StreamState::new(method, wake.clone()));
+        let number = batcher.calls.lock().begin_stream(StreamState::new(wake.clone()));
         let codec = SessionCodec::default();
         let end = Mutex::new(Some(end));
-        (Arc::new(CallStream { batcher, number, method, token, codec, wake, end }), ended)
+        (Arc::new(CallStream { batcher, number, token, codec, wake, end }), ended)
     }
 
     /// Returns when the node has accepted the stream.
@@ -79,7 +79,7 @@ impl CallStream {
         }
         let mut grpc = Grpc::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES);
         grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
-        let path = PathAndQuery::from_static(self.method.path());
+        let path = PathAndQuery::from_static(SESSION_PATH);
         let responses = grpc.streaming(request, path, self.codec.clone()).await?;
         // Read in a separate task, because responses keep arriving after the next stream has been opened.
         tokio::spawn(self.clone().read(responses.into_inner()));
@@ -122,7 +122,6 @@ impl CallStream {
             }
             let mut calls = self.batcher.calls.lock();
             let message = calls.next_message(self.number);
-            self.batcher.signal_if_full(&calls);
             if message.is_some() || calls.streams.get(&self.number).is_none_or(StreamState::is_finished) {
                 return message;
             }
@@ -133,7 +132,7 @@ impl CallStream {
     async fn read(self: Arc<Self>, mut responses: Streaming<wire::SessionResponse>) {
         let mut next_heartbeat = pin!(Fuse::<Sleep>::terminated());
         let mut unresponsive = pin!(self.batcher.liveness.unresponsive.cancelled());
-        let mut lease = self.batcher.lease.as_ref().filter(|_| self.method == Method::Session);
+        let mut lease = self.batcher.lease.as_ref();
         let mut is_reset = false;
         let reason = loop {
             let response = tokio::select! {
@@ -257,7 +256,6 @@ impl CallStream {
         let mut calls = self.batcher.calls.lock();
         let completed = calls.complete(answers);
         calls.wake_writer(self.number);
-        self.batcher.signal_if_full(&calls);
         drop(calls);
         for (call, answer) in completed {
             call.finish(Ok(answer));

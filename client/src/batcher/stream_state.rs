@@ -8,35 +8,8 @@ use tokio::sync::Notify;
 use crate::batcher::heartbeats::Heartbeats;
 use crate::batcher::loads::Loads;
 
-/// The gRPC method of a stream. Both use the messages of Session, which extend those of Batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Method {
-    Session,
-    /// For proxies that do not allow sessions. It has neither getters nor leases.
-    Batch,
-}
-
-impl Method {
-    pub(super) fn path(self) -> &'static str {
-        match self {
-            Method::Session => "/groupcache.v1.SessionService/Session",
-            Method::Batch => "/groupcache.v1.CacheService/Batch",
-        }
-    }
-
-    /// The maximum number of in-flight calls per stream. Further calls are queued.
-    pub(super) const fn max_in_flight(self) -> usize {
-        match self {
-            // The batcher limits them for each depth.
-            Method::Session => usize::MAX,
-            Method::Batch => 256,
-        }
-    }
-}
-
 #[derive(Debug)]
 pub(super) struct StreamState {
-    pub(super) method: Method,
     /// True if it takes no more calls, and ends when those in flight are done.
     pub(super) is_draining: bool,
     pub(super) in_flight: usize,
@@ -51,9 +24,8 @@ pub(super) struct StreamState {
 }
 
 impl StreamState {
-    pub(super) fn new(method: Method, writer: Arc<Notify>) -> Self {
+    pub(super) fn new(writer: Arc<Notify>) -> Self {
         StreamState {
-            method,
             is_draining: false,
             in_flight: 0,
             withdrawn: Vec::new(),
@@ -62,10 +34,6 @@ impl StreamState {
             writer,
             is_writer_awake: false,
         }
-    }
-
-    pub(super) fn has_free_slot(&self) -> bool {
-        !self.is_draining && self.in_flight < self.method.max_in_flight()
     }
 
     /// Takes no more calls.

@@ -1,6 +1,7 @@
 //! Tests calls that are queued while the node has not accepted the next stream.
 
 use std::net::TcpListener;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tonic::transport::Endpoint;

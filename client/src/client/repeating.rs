@@ -188,9 +188,6 @@ impl Repeater {
         let report = node.batcher.watch_owners().borrow().clone().unwrap_or_default();
         let slot = node.write_slots.acquire(deadline).await?;
         let expiries = node.batcher.clocks.reached_by(deadline.min(Instant::now() + ATTEMPT_LIFETIME));
-        if expiries.is_empty() {
-            return Err(Failure::Status(Status::unavailable("the node may ignore attempts")));
-        }
         let request = request.with_attempt(Attempt { expiries, may_have_applied: true });
         let channel = slot.channel.clone();
         let response = self.client.send_on(&node, channel, deadline, request, write_request::call).await?;

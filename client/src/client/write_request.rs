@@ -36,7 +36,6 @@ pub(super) enum Keys<'a> {
 /// The response to any write.
 #[derive(Debug, Default)]
 pub(super) struct WriteResponse {
-    /// `None` from a node that ignores attempts.
     pub(super) attempt: Option<AttemptResult>,
     /// Only for an update.
     pub(super) update: Option<UpdateResponse>,

@@ -76,8 +76,6 @@ struct WriteState {
     unanswered: Option<Instant>,
     /// The last failure after which the write may have been applied.
     doubt: Option<Failure>,
-    /// True if an attempt without a reply went to a node that does not let it expire.
-    may_never_expire: bool,
     /// True if an attempt has removed some of the keys before it expired.
     is_partly_applied: bool,
     /// True until it has succeeded, or was rejected for good.
@@ -125,7 +123,6 @@ impl<'a> Write<'a> {
             in_flight: None,
             unanswered: None,
             doubt: None,
-            may_never_expire: false,
             is_partly_applied: false,
             needs_repeat: true,
         };
@@ -176,7 +173,7 @@ impl<'a> Write<'a> {
             }
             return Ok(None);
         };
-        let (request, expiry) = self.begin_attempt(node, deadline)?;
+        let (request, expiry) = self.begin_attempt(node, deadline);
         let streamed = match request.into_stream_call() {
             Some(call) => tokio::select! {
                 biased;
@@ -196,7 +193,7 @@ impl<'a> Write<'a> {
     async fn send_unary(&self, node: &Connection, deadline: Instant) -> Result<WriteResponse, Failure> {
         loop {
             let slot = node.write_slots.acquire(deadline).await?;
-            let (request, expiry) = self.begin_attempt(node, deadline)?;
+            let (request, expiry) = self.begin_attempt(node, deadline);
             let channel = slot.channel.clone();
             let reply =
                 self.client.inner.send_on(node, channel, deadline, request, write_request::call).await;
@@ -207,27 +204,22 @@ impl<'a> Write<'a> {
         }
     }
 
-    /// Returns the request for an attempt, and its expiry if the node is known to keep it.
-    fn begin_attempt(
-        &self,
-        node: &Connection,
-        deadline: Instant,
-    ) -> Result<(WriteRequest, Option<Instant>), Failure> {
+    /// Returns the request for an attempt, and its expiry.
+    fn begin_attempt(&self, node: &Connection, deadline: Instant) -> (WriteRequest, Instant) {
         let mut state = self.state.lock();
-        let expiry = deadline.min(Instant::now() + state.lifetime);
+        let now = Instant::now();
+        let mut expiry = deadline.min(now + state.lifetime);
         let expiries = node.batcher.clocks.reached_by(expiry);
-        // A node that has not told its time may be of a release that ignores attempts.
-        let expires = !expiries.is_empty();
-        let may_have_applied = state.doubt.is_some();
-        if may_have_applied && !expires && !state.request.is_removal() {
-            return Err(refused());
+        // Without a reading of the node's clock, the attempt has expired already. The node then replies with its time.
+        if expiries.is_empty() {
+            expiry = now;
         }
         state.in_flight = Some(expiry);
-        Ok((state.request.with_attempt(Attempt { expiries, may_have_applied }), expires.then_some(expiry)))
+        (state.request.with_attempt(Attempt { expiries, may_have_applied: state.doubt.is_some() }), expiry)
     }
 
     /// Records what a failure leaves in doubt.
-    fn end_attempt<T>(&self, reply: Result<T, Failure>, expiry: Option<Instant>) -> Result<T, Failure> {
+    fn end_attempt<T>(&self, reply: Result<T, Failure>, expiry: Instant) -> Result<T, Failure> {
         let mut state = self.state.lock();
         state.in_flight = None;
         reply.inspect_err(|failure| state.note_failure(failure, expiry))
@@ -239,7 +231,7 @@ impl<'a> Write<'a> {
         if let WriteRequest::Update(_) = state.request {
             return state.doubt.is_none() && failure.is_unavailable();
         }
-        failure.is_unavailable() && (state.request.is_removal() || !state.may_never_expire)
+        failure.is_unavailable()
     }
 
     /// A3: returns only when no attempt can be applied any more.
@@ -268,12 +260,11 @@ impl WriteState {
         result
     }
 
-    fn note_failure(&mut self, failure: &Failure, expiry: Option<Instant>) {
+    fn note_failure(&mut self, failure: &Failure, expiry: Instant) {
         match failure.effect() {
             Effect::None => return,
             Effect::Unknown => {}
-            Effect::MayFollow if expiry.is_some() => self.unanswered = self.unanswered.max(expiry),
-            Effect::MayFollow => self.may_never_expire = true,
+            Effect::MayFollow => self.unanswered = self.unanswered.max(Some(expiry)),
         }
         self.doubt = Some(failure.clone());
     }

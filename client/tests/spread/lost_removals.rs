@@ -128,16 +128,15 @@ async fn repeats_can_be_disabled() {
     assert_eq!(client.stats().lost_removals, 0);
 }
 
-/// It would apply the repeat to a key-value group.
+/// The stub has no Session, on which it could report its time.
 #[tokio::test]
-async fn a_node_that_ignores_attempts_gets_no_repeat() {
+async fn a_removal_is_repeated_without_a_session() {
     let stub = Stub::start(Reply::Error(Code::Internal));
     let client = Client::connect(&stub.address().to_string()).await.unwrap();
     client.remove("g", "k").await.unwrap_err();
     stub.set_reply(Reply::Value);
-    until(|| client.attempts().sent >= 3 || stub.calls() > 1).await;
-    client.close().await;
+    until(|| client.stats().pending_removals == 0).await;
 
-    assert_eq!(stub.calls(), 1);
-    assert_eq!(client.stats().lost_removals, 1);
+    assert!(stub.removed().attempt.unwrap().may_have_applied);
+    assert_eq!(client.stats().lost_removals, 0);
 }

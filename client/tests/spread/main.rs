@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 
 use connecting::{Name, connected, quick_builder, until};
 use futures::FutureExt;
-use groupcache_client::client::{Client, Loaded, Source, UpdateError};
+use groupcache_client::client::{Client, Source, UpdateError};
 use groupcache_client::error::{ConnectError, GetError, RemoveError};
 use stub::{Reply, Stub};
 use tonic::Code;
@@ -30,28 +30,15 @@ use tonic::Code;
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
 
 #[tokio::test]
-async fn a_node_without_sessions_gets_batches_in_which_slow_calls_block_no_others() {
-    let stub = Stub::start(Reply::Batched(Code::Unimplemented));
+async fn slow_calls_on_a_session_block_no_others() {
+    let stub = Stub::start(Reply::OnSession);
     let builder = quick_builder().connect_timeout(Duration::from_secs(10)).leased_near_cache(1 << 20);
     let client = builder.connect_resolved(Name::of(&[&stub])).await.unwrap();
     let mut slow: Vec<_> = (0..600).map(|n| Box::pin(client.get("g", format!("slow{n}")))).collect();
     assert!(slow.iter_mut().all(|get| get.now_or_never().is_none()));
     assert_eq!(client.get("g", "k").await, Ok(None));
     assert!(slow.iter_mut().all(|get| get.now_or_never().is_none()));
-    let loaded = client.get_or_load("g", "k", |_| async { Ok::<_, String>(Loaded::value("v")) }).await;
-    assert!(matches!(&loaded, Err(GetError::Unavailable(why)) if why.contains("upgrade")), "{loaded:?}");
-}
-
-/// The stub fails every unary Get.
-#[tokio::test]
-async fn a_proxy_that_denies_sessions_gets_batches() {
-    let stub = Stub::start(Reply::Batched(Code::PermissionDenied));
-    let builder = quick_builder().connect_timeout(Duration::from_secs(10));
-    let client = builder.connect_resolved(Name::of(&[&stub])).await.unwrap();
-
-    assert_eq!(client.get("g", "k").await, Ok(None));
-    let loaded = client.get_or_load("g", "k", |_| async { Ok::<_, String>(Loaded::value("v")) }).await;
-    assert!(matches!(&loaded, Err(GetError::Unavailable(why)) if why.contains("proxy")), "{loaded:?}");
+    assert_eq!(stub.streams(), 1);
 }
 
 #[tokio::test]

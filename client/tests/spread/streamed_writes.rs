@@ -6,7 +6,6 @@ use futures::future::join_all;
 use groupcache_client::client::{Client, SetOptions};
 use groupcache_client::error::RemoveError;
 use tokio::time::timeout;
-use tonic::Code;
 
 use crate::connecting::{Name, quick_builder};
 use crate::stub::{Reply, Stub};
@@ -19,7 +18,7 @@ async fn set(client: &Client, key: &'static str) -> Result<(), RemoveError> {
 
 /// A client with an open write stream. The stub counts only unary calls.
 async fn streaming() -> (Stub, Client) {
-    let stub = Stub::start(Reply::Batched(Code::Unimplemented));
+    let stub = Stub::start(Reply::OnSession);
     let client = quick_builder().connect_timeout(LIMIT).connect_resolved(Name::of(&[&stub])).await.unwrap();
     stub.set_reply(Reply::Value);
     timeout(LIMIT, async { while unary_calls_of_many(&stub, &client).await > 0 {} }).await.unwrap();

@@ -35,8 +35,10 @@ pub(crate) enum Reply {
     Nothing,
     /// The source has answered 403, with control characters in its text.
     Forbidden,
-    /// "Not found", but only on a Batch stream. A Session is rejected with this code.
-    Batched(Code),
+    /// "Not found", but only on a Session, which is otherwise unimplemented.
+    OnSession,
+    /// "Not found", but a Session is denied, as by a proxy that allows only some methods.
+    DeniedSession,
 }
 
 fn refusal() -> Status {
@@ -101,7 +103,7 @@ impl Stub {
         self.node.calls.load(Ordering::Relaxed)
     }
 
-    /// The number of Batch streams that were opened.
+    /// The number of Session and Batch streams that were requested.
     pub(crate) fn streams(&self) -> u64 {
         self.node.streams.load(Ordering::Relaxed)
     }
@@ -150,8 +152,8 @@ impl Node {
         let reply = *self.reply.lock();
         let outcome = match reply {
             Reply::Value => get_response::Outcome::Value(Bytes::from(self.address.to_string())),
-            Reply::NotFound => get_response::Outcome::NotFound(NotFound {}),
-            Reply::Batched(_) => return Err(Status::internal("expected a Batch")),
+            Reply::NotFound | Reply::DeniedSession => get_response::Outcome::NotFound(NotFound {}),
+            Reply::OnSession => return Err(Status::internal("expected a Session")),
             Reply::Refused => return Err(refusal()),
             Reply::Error(code) => return Err(Status::new(code, "simulated failure")),
             Reply::Failed(code, reason) => {
@@ -275,6 +277,11 @@ impl CacheService for Node {
 
     async fn set(&self, request: Request<SetRequest>) -> Result<Response<SetResponse>, Status> {
         self.answer().await?;
+        // Like a key-value group.
+        if request.get_ref().attempt.as_ref().is_some_and(|attempt| attempt.may_have_applied) {
+            let attempt = AttemptResult { outcome: AttemptOutcome::Unknown.into(), ..Default::default() };
+            return Ok(Response::new(SetResponse { attempt: Some(attempt) }));
+        }
         *self.stored.lock() = Some(request.into_inner());
         Ok(Response::new(SetResponse::default()))
     }
@@ -315,21 +322,36 @@ impl CacheService for Node {
         Ok(Response::new(requests.into_inner().map(|request| answer_write(request?)).boxed()))
     }
 
-    type BatchStream = Pin<Box<dyn futures::Stream<Item = Result<BatchResponse, Status>> + Send>>;
+    type BatchStream = stream::Empty<Result<BatchResponse, Status>>;
 
-    /// Usually unimplemented, as behind a proxy that allows only unary calls.
     async fn batch(
         &self,
-        requests: Request<tonic::Streaming<BatchRequest>>,
+        _: Request<tonic::Streaming<BatchRequest>>,
     ) -> Result<Response<Self::BatchStream>, Status> {
-        if !matches!(*self.reply.lock(), Reply::Batched(_)) {
-            return Err(Status::unimplemented("it does not know the call"));
+        self.streams.fetch_add(1, Ordering::Relaxed);
+        Err(Status::unimplemented("the client does not call it"))
+    }
+}
+
+#[tonic::async_trait]
+impl SessionService for Node {
+    type SessionStream = Pin<Box<dyn futures::Stream<Item = Result<SessionResponse, Status>> + Send>>;
+
+    async fn session(
+        &self,
+        requests: Request<tonic::Streaming<SessionRequest>>,
+    ) -> Result<Response<Self::SessionStream>, Status> {
+        self.streams.fetch_add(1, Ordering::Relaxed);
+        match *self.reply.lock() {
+            Reply::OnSession => {}
+            Reply::DeniedSession => return Err(Status::permission_denied("")),
+            Reply::Refused => return Err(refusal()),
+            _ => return Err(Status::unimplemented("")),
         }
         let owners = Owners { streams_writes: true, ..Owners::default() };
-        let first = BatchResponse { owners: Some(owners), ..Default::default() };
-        self.streams.fetch_add(1, Ordering::Relaxed);
+        let first = SessionResponse { owners: Some(owners), ..Default::default() };
         let reply = self.reply.clone();
-        let is_answered = move |_: &_| std::future::ready(matches!(*reply.lock(), Reply::Batched(_)));
+        let is_answered = move |_: &_| std::future::ready(matches!(*reply.lock(), Reply::OnSession));
         let responses = requests.into_inner().try_filter(is_answered).map_ok(|request| {
             let outcome = Some(get_response::Outcome::NotFound(NotFound {}));
             let answer = Some(batch_answer::Answer::Get(GetResponse { outcome, ..Default::default() }));
@@ -337,24 +359,8 @@ impl CacheService for Node {
             // Keys that start with `slow` are never answered.
             let calls = calls.filter(|call| !matches!(&call.wanted, Some(batch_call::Wanted::Key(key)) if key.starts_with(b"slow")));
             let answers = calls.map(|call| BatchAnswer { id: call.id, answer: answer.clone() }).collect();
-            BatchResponse { answers, ..Default::default() }
+            SessionResponse { answers, ..Default::default() }
         });
         Ok(Response::new(stream::iter([Ok(first)]).chain(responses).boxed()))
-    }
-}
-
-#[tonic::async_trait]
-impl SessionService for Node {
-    type SessionStream = stream::Empty<Result<SessionResponse, Status>>;
-
-    async fn session(
-        &self,
-        _: Request<tonic::Streaming<SessionRequest>>,
-    ) -> Result<Response<Self::SessionStream>, Status> {
-        match *self.reply.lock() {
-            Reply::Batched(code) => Err(Status::new(code, "")),
-            Reply::Refused => Err(refusal()),
-            _ => Err(Status::unimplemented("")),
-        }
     }
 }

@@ -1,5 +1,15 @@
-//! The attempts of gRPC writes, as a client in another language would send them.
+//! The attempts of gRPC writes, as a client in another language would send them, and without a Session.
 
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use groupcache_client::client::{Client, SetOptions};
+use groupcache_node::access::Access;
+use groupcache_node::calls::Calls;
+use groupcache_node::calls::incoming::Incoming;
+use groupcache_node::data::endpoints;
+use groupcache_node::node::Node;
 use groupcache_proto::cache::cache_service_client::CacheServiceClient;
 use groupcache_proto::cache::get_response::Outcome;
 use groupcache_proto::cache::update_request::Action;
@@ -8,9 +18,11 @@ use groupcache_proto::cache::{
     SetRequest, UpdateRequest,
 };
 use tonic::Code;
-use tonic::transport::Channel;
+use tonic::transport::server::TcpIncoming;
+use tonic::transport::{Channel, Server};
 
 use crate::redis_commands::start_owned;
+use crate::streams::StubControl;
 use crate::support::{Cluster, Source, client, get, remove, set, text, users, value};
 
 const GROUP: &str = "sessions";
@@ -148,4 +160,34 @@ async fn only_a_first_attempt_of_remove_many_or_flush_clears_a_source_version() 
             }
         }
     }
+}
+
+/// A Rust client of the node's groups, which can reach only `CacheService`.
+async fn client_without_session(node: &Node) -> Client {
+    let calls = Calls::new(Arc::clone(node.groups()), Incoming::new(1 << 20), Access::open());
+    let (endpoints, _) = endpoints::data(&calls, Arc::new(StubControl), &Arc::default()).unwrap();
+    let allowed = Router::new().route_service("/groupcache.v1.CacheService/{method}", endpoints.router);
+    let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let address = incoming.local_addr().unwrap().to_string();
+    tokio::spawn(Server::builder().add_routes(allowed.into()).serve_with_incoming(incoming));
+    let limit = Duration::from_secs(20);
+    let builder = Client::builder().connect_timeout(limit).deadline(limit).change_deadline(limit);
+    builder.connect(&address).await.unwrap()
+}
+
+/// Such a client learns the node's time only from the results of its attempts.
+#[tokio::test]
+async fn a_client_without_a_session_sets_values_and_repeats_removals() {
+    let source = Source::start().await;
+    let cluster = Cluster::start(1, users(source.address)).await;
+    let node = &cluster.nodes[0];
+    client_without_session(node).await.set("users", "k", "set", SetOptions::default()).await.unwrap();
+    assert_eq!(value(node, "k").await, "set");
+
+    let client = client_without_session(node).await;
+    assert_eq!(client.get("users", "k").await.unwrap().unwrap().bytes, "set");
+    client.with_deadline(Duration::ZERO).remove("users", "k").await.unwrap_err();
+    client.close().await;
+    assert_eq!(client.stats().lost_removals, 0);
+    assert_eq!(value(node, "k").await, "k");
 }

@@ -81,15 +81,12 @@ func testBatching(t *testing.T, _ *cluster, client *groupcache.Client) {
 }
 
 func testSlowLoads(t *testing.T, c *cluster, _ *groupcache.Client) {
-	checkSlowLoads(t, c, usersOf(c.newClient(groupcache.Config{Address: c.nodes[0].ip + ":" + c.port})))
-}
-
-func checkSlowLoads(t *testing.T, c *cluster, users *groupcache.Group[string]) {
+	users := usersOf(c.newClient(groupcache.Config{Address: c.nodes[0].ip + ":" + c.port}))
 	call(users.Get(t.Context(), "fast")).succeeds(t)
 	release := c.source.hold("slow")
 	var started atomic.Int32
 	var gets []<-chan outcome[string]
-	// Sampled Gets could fill the connection, and those that are batched instead fill two Batch streams.
+	// Sampled Gets could fill the connection.
 	for range 600 {
 		gets = append(gets, inBackground(func() (string, error) {
 			started.Add(1)

@@ -1,4 +1,4 @@
-// Multiplexes the Gets of one connection over its Session stream, or over Batch streams if a proxy forbids it.
+// Multiplexes the Gets of one connection over its Session stream.
 
 package transport
 
@@ -6,9 +6,7 @@ import (
 	"context"
 	"errors"
 	"runtime"
-	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -30,39 +28,30 @@ const (
 	framingBytes = 8
 
 	sessionMethod = "/" + cachepb.SessionService + "/Session"
-	batchMethod   = "/" + cachepb.Service + "/Batch"
 	// With it, the node counts the bytes that cross zones.
 	zoneHeader = "groupcache-zone"
 )
 
-// A batcher sends the calls that have accumulated whenever its sender gets to run, so a lone call is not delayed. If a
-// Batch stream is full, it opens another, so that hits do not wait behind loads.
+// A batcher sends the calls that have accumulated whenever its sender gets to run, so a lone call is not delayed.
 type batcher struct {
 	connection *connection
 	freeCalls  sync.Pool
-	// The first stream, and the only one unless legacy is set.
-	first *stream
-	// Set before the first call if the node has no Session stream.
-	legacy atomic.Bool
-	// ended is closed when the first stream has ended, and failure says why.
+	// ended is closed when the stream has ended, and failure says why.
 	ended   chan struct{}
 	failure *Failure
 
-	mu      sync.Mutex
-	streams []*stream
-	broken  bool
-	lastID  uint64
+	mu     sync.Mutex
+	stream *stream
+	broken bool
+	lastID uint64
 	// One timer serves all calls whose context has no deadline. expiresAt is zero while it is not running.
 	expiry    *time.Timer
 	expiresAt time.Time
 }
 
 func newBatcher(c *connection) *batcher {
-	b := &batcher{connection: c, ended: make(chan struct{})}
+	b := &batcher{connection: c, ended: make(chan struct{}), stream: newStream(c)}
 	b.freeCalls.New = func() any { return &call{done: make(chan struct{}, 1)} }
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.first = b.openStream()
 	return b
 }
 
@@ -83,8 +72,7 @@ func (b *batcher) read(ctx context.Context, deadline time.Time, query *wire.Quer
 	}
 	b.lastID++
 	c.id = b.lastID
-	s := b.streamWithRoom()
-	s.enqueue(c)
+	b.stream.enqueue(c)
 	if !contextExpires {
 		b.expireBy(deadline)
 	}
@@ -100,7 +88,7 @@ func (b *batcher) read(ctx context.Context, deadline time.Time, query *wire.Quer
 		case <-c.done:
 		case <-canceled:
 			b.mu.Lock()
-			s.withdraw(c, interrupted(ctx.Err()))
+			b.stream.withdraw(c, interrupted(ctx.Err()))
 			b.mu.Unlock()
 			<-c.done
 		}
@@ -110,44 +98,33 @@ func (b *batcher) read(ctx context.Context, deadline time.Time, query *wire.Quer
 	b.freeCalls.Put(c)
 }
 
-// streamWithRoom requires b.mu. The connection admits no more calls than fit into maxStreams.
-func (b *batcher) streamWithRoom() *stream {
-	for _, s := range b.streams {
-		if len(s.pending) < maxCallsPerStream || !b.legacy.Load() {
-			return s
-		}
-	}
-	return b.openStream()
-}
-
-// openStream requires b.mu. Calls can be queued at once.
-func (b *batcher) openStream() *stream {
+// run opens the stream, and returns when it has ended.
+func (b *batcher) run() {
 	ctx, cancel := context.WithCancel(b.connection.withHeaders(b.connection.ctx))
+	defer cancel()
 	if zone := b.connection.pool.config.Zone; zone != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, zoneHeader, zone)
 	}
-	s := newStream(b.connection, cancel)
-	first := len(b.streams) == 0
-	b.streams = append(b.streams, s)
-	b.connection.pool.tasks.Go(func() {
-		defer cancel()
-		b.endStream(s, b.runStream(ctx, s, first))
-	})
-	return s
+	b.end(b.receive(ctx))
 }
 
-// runStream delivers the responses of a stream until it fails.
-func (b *batcher) runStream(ctx context.Context, s *stream, first bool) error {
-	var response wire.Response
-	rpc, err := b.negotiate(ctx, &response)
+// receive delivers the responses of the stream until it fails.
+func (b *batcher) receive(ctx context.Context) error {
+	description := &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
+	rpc, err := b.connection.channel.NewStream(ctx, description, sessionMethod, grpc.ForceCodecV2(wire.Codec{}))
 	if err != nil {
 		return err
 	}
-	b.connection.pool.tasks.Go(func() { b.send(ctx, s, rpc) })
+	var response wire.Response
+	if err := rpc.RecvMsg(&response); err != nil {
+		return err
+	}
+	b.connection.pool.tasks.Go(func() { b.send(ctx, rpc) })
+	s := b.stream
 	var completed []*call
 	for ; err == nil; err = rpc.RecvMsg(&response) {
 		b.connection.recordResponse()
-		if first && response.Owners != nil {
+		if response.Owners != nil {
 			b.connection.setOwners(response.Owners)
 		}
 		if response.Closing {
@@ -170,41 +147,20 @@ func (b *batcher) runStream(ctx context.Context, s *stream, first bool) error {
 	return err
 }
 
-// negotiate opens the best kind of stream that the node has, and reads its first response.
-func (b *batcher) negotiate(ctx context.Context, response *wire.Response) (grpc.ClientStream, error) {
-	open := func(method string) (grpc.ClientStream, error) {
-		description := &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
-		rpc, err := b.connection.channel.NewStream(ctx, description, method, grpc.ForceCodecV2(wire.Codec{}))
-		if err != nil {
-			return nil, err
-		}
-		return rpc, rpc.RecvMsg(response)
-	}
-	if !b.legacy.Load() {
-		rpc, err := open(sessionMethod)
-		// A service mesh may allow only the methods of CacheService.
-		if code := status.Code(err); code != codes.Unimplemented && code != codes.PermissionDenied {
-			return rpc, err
-		}
-		b.legacy.Store(true)
-	}
-	return open(batchMethod)
-}
-
-// fail ends a call of the Session stream, if it is still pending.
+// fail ends a call, if it is still pending.
 func (b *batcher) fail(id uint64, failure *Failure) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if c := b.first.pending[id]; c != nil {
-		b.first.withdraw(c, failure)
+	if c := b.stream.pending[id]; c != nil {
+		b.stream.withdraw(c, failure)
 	}
 }
 
-// hasFallbackCalls reports whether a read with a fallback is pending. Only the Session stream carries those.
+// hasFallbackCalls reports whether a read with a fallback is pending.
 func (b *batcher) hasFallbackCalls() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, c := range b.first.pending {
+	for _, c := range b.stream.pending {
 		if c.options.HasFallback {
 			return true
 		}
@@ -215,14 +171,15 @@ func (b *batcher) hasFallbackCalls() bool {
 func (b *batcher) failFallbackCalls(shouldFallBack func(deadline time.Time) bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, c := range b.first.pending {
+	for _, c := range b.stream.pending {
 		if c.options.HasFallback && shouldFallBack(c.deadline) {
-			b.first.withdraw(c, noNodeResponds)
+			b.stream.withdraw(c, noNodeResponds)
 		}
 	}
 }
 
-func (b *batcher) send(ctx context.Context, s *stream, rpc grpc.ClientStream) {
+func (b *batcher) send(ctx context.Context, rpc grpc.ClientStream) {
+	s := b.stream
 	var request wire.Request
 	// The receiver gets the reason of an error.
 	flush := func() bool {
@@ -267,15 +224,14 @@ func (b *batcher) send(ctx context.Context, s *stream, rpc grpc.ClientStream) {
 	}
 }
 
-// endStream fails the calls of a stream, and has the connection replaced.
-func (b *batcher) endStream(s *stream, err error) {
+// end fails the calls of the stream. If that had been open, it has the connection replaced.
+func (b *batcher) end(err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !slices.Contains(b.streams, s) {
-		return // It was idle.
-	}
+	s := b.stream
+	wasOpen := b.connection.owners.Load() != nil
 	failure := b.connection.explain(err)
-	hadWorked := b.connection.owners.Load() != nil && !errors.Is(context.Cause(b.connection.ctx), errUnresponsive)
+	hadWorked := wasOpen && !errors.Is(context.Cause(b.connection.ctx), errUnresponsive)
 	failure.cut = hadWorked && failure.unavailable()
 	// gRPC reports a reset stream as Internal, and a broken connection as Unavailable.
 	if failure.cut && status.Code(err) == codes.Internal {
@@ -283,23 +239,20 @@ func (b *batcher) endStream(s *stream, err error) {
 		p.bodyLimit.recordReset(p.config.GetterLogger, s.sentBytes.Load(), s.largestUnansweredValue())
 	}
 	s.lease.suspend()
-	b.connection.retire()
+	if wasOpen {
+		b.connection.retire()
+	}
 	s.close(failure)
 	b.broken = true
-	if b.failure == nil {
-		b.failure = failure
-		close(b.ended)
-	}
+	b.failure = failure
+	close(b.ended)
 }
 
 // close fails the remaining calls, and lets the node read the results of getters and the release of the lease.
 func (b *batcher) close() {
 	b.mu.Lock()
 	b.broken = true
-	flush := false
-	for _, s := range b.streams {
-		flush = s.close(interrupted(ErrClosed)) || flush
-	}
+	flush := b.stream.close(interrupted(ErrClosed))
 	b.mu.Unlock()
 	if flush {
 		select {
@@ -309,23 +262,11 @@ func (b *batcher) close() {
 	}
 }
 
-// closeIdleStreams keeps the first stream, on which the node reports the owners.
-func (b *batcher) closeIdleStreams() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for i := len(b.streams) - 1; i > 0; i-- {
-		if s := b.streams[i]; len(s.pending) == 0 {
-			s.cancel()
-			b.streams = slices.Delete(b.streams, i, i+1)
-		}
-	}
-}
-
 // probe asks for a response on the stream, if it can. A proxy might send a separate request to another node.
 func (b *batcher) probe() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	s := b.first
+	s := b.stream
 	switch {
 	case b.broken:
 		return false
@@ -359,13 +300,11 @@ func (b *batcher) expire() {
 	defer b.mu.Unlock()
 	b.expiresAt = time.Time{}
 	now := time.Now()
-	for _, s := range b.streams {
-		for _, c := range s.pending {
-			if c.deadline.After(now) {
-				b.expireBy(c.deadline)
-			} else {
-				s.withdraw(c, timedOut())
-			}
+	for _, c := range b.stream.pending {
+		if c.deadline.After(now) {
+			b.expireBy(c.deadline)
+		} else {
+			b.stream.withdraw(c, timedOut())
 		}
 	}
 }

@@ -31,14 +31,15 @@ import (
 // Proxies may allow only 128 requests per connection. Each kind of call has its own share, so that Gets which
 // wait for a loader hold up neither writes nor probes.
 const (
-	maxStreams    = 24
 	maxUnaryReads = 32
 	maxWrites     = 90
-	// The lower limit of large writes, and of all writes beside Batch streams.
+	// The lower limit of large writes.
 	maxCostlyWrites    = 64
 	maxSmallWriteBytes = 4 << 10
+	// The reads of each depth on the Session stream. Further ones wait in the client.
+	maxReads = 6120
 	// While a connection has no more calls than this, reads skip their semaphore and its two locks.
-	fewCalls = maxCallsPerStream
+	fewCalls = 255
 )
 
 const (
@@ -67,6 +68,8 @@ type connection struct {
 	opened  time.Time
 	channel *grpc.ClientConn
 	batcher *batcher
+	// Set before the first call if a proxy refuses the Session stream. The owners then stay unknown.
+	isUnary bool
 	// Canceling ctx closes the connection at once.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
@@ -126,26 +129,50 @@ func connect(p *pool, t target, address string) (*connection, *Failure) {
 		writeSlots:   newWriteSlots(channel, dial),
 	}
 	for depth := range c.reads {
-		c.reads[depth] = make(chan struct{}, maxStreams*maxCallsPerStream-fewCalls)
+		c.reads[depth] = make(chan struct{}, maxReads-fewCalls)
 	}
 	c.calls.Add(1)
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.writeStreams.connection = c
 	c.batcher = newBatcher(c)
+	p.tasks.Go(c.batcher.run)
 	p.tasks.Go(c.monitor)
-	select {
-	case <-c.ready:
-		p.tasks.Go(c.retireOnGoAway)
-		return c, nil
-	case <-c.batcher.ended:
+	if failure := c.awaitNode(); failure != nil {
+		c.retire()
 		c.leave()
-		failure := c.batcher.failure
 		closedByPeer := accepted.Load() && failure.unavailable() && !errors.Is(context.Cause(c.ctx), errUnresponsive)
 		if closedByPeer && failure.Reason == "" && p.config.TLS == nil {
 			failure.Message += " (is this the data port, and does it require TLS?)"
 		}
 		return nil, failure
 	}
+	p.tasks.Go(c.retireOnGoAway)
+	return c, nil
+}
+
+// awaitNode waits until a node has accepted the Session stream or, if that is refused, has answered a unary call.
+func (c *connection) awaitNode() *Failure {
+	select {
+	case <-c.ready:
+		return nil
+	case <-c.batcher.ended:
+	}
+	// A proxy may allow only the methods of CacheService.
+	if code := c.batcher.failure.Code; c.isRetired() || (code != codes.Unimplemented && code != codes.PermissionDenied) {
+		return c.batcher.failure
+	}
+	// The monitor ends the call before this deadline. No group has an empty name, so a node that is ready and accepts
+	// the token rejects only that.
+	deadline := time.Now().Add(2 * maxSilentIntervals * monitorInterval)
+	var response cachepb.GetManyResponse
+	failure := c.invoke(c.pool.ctx, deadline, c.channel, "GetMany", new(cachepb.GetManyRequest), &response)
+	if failure != nil && (failure.Reason == "" || failure.unavailable() || failure.Code == codes.Unauthenticated) {
+		return failure
+	}
+	c.isUnary = true
+	c.recordResponse()
+	c.owners.Store(new(cachepb.Owners))
+	return nil
 }
 
 func dialOptions(config *Config, t target) []grpc.DialOption {
@@ -185,7 +212,6 @@ func (c *connection) monitor() {
 		if c.pool.tokens.current() != c.token {
 			c.retire()
 		}
-		c.batcher.closeIdleStreams()
 		c.writeSlots.closeIdle()
 		if c.responded.Swap(false) {
 			silentIntervals = 0
@@ -318,16 +344,11 @@ func (c *connection) acquire(ctx context.Context, deadline time.Time, semaphore 
 	}
 }
 
-// streamsWrites is false beside Batch streams, which leave no room for further ones.
-func (c *connection) streamsWrites() bool {
-	return c.owners.Load().StreamsWrites && !c.batcher.legacy.Load()
-}
-
 // admitWrite waits for room, and then calls send with the channel to use.
 func (c *connection) admitWrite(
 	ctx context.Context, deadline time.Time, request proto.Message, send func(*grpc.ClientConn) *Failure,
 ) *Failure {
-	if c.batcher.legacy.Load() || proto.Size(request) > maxSmallWriteBytes {
+	if proto.Size(request) > maxSmallWriteBytes {
 		if failure := c.acquire(ctx, deadline, c.costlyWrites); failure != nil {
 			return failure
 		}

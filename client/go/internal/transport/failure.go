@@ -99,7 +99,8 @@ func (f *Failure) unavailable() bool {
 	return f.Code == codes.Unavailable && f.Reason != cachepb.ReasonLoaderFailed && f.Cause == nil
 }
 
-// NoNodeCanServe reports whether a call has failed because the nodes are unreachable, not ready or too old. f may be nil.
+// NoNodeCanServe reports whether a call has failed because the nodes are unreachable or not ready, or a proxy does not
+// pass it. f may be nil.
 func (f *Failure) NoNodeCanServe() bool {
 	return f != nil && (f.unavailable() || (f.Code == codes.Unimplemented && f.Reason != cachepb.ReasonLoaderFailed))
 }

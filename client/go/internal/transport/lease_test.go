@@ -19,7 +19,7 @@ func renewal(id string) *wire.Lease {
 // leaseWithCopy returns a lease with the id "first", and a function that reads its copy.
 func leaseWithCopy() (lease *streamLease, isServed func() bool) {
 	cache := near.NewCache(1 << 20)
-	lease = &newStream(nil, nil).lease
+	lease = &newStream(nil).lease
 	lease.take(time.Now(), true)
 	lease.handle(renewal("first"))
 	lease.store(&call{query: wire.Query{Key: "k"}, options: ReadOptions{Near: cache}, loans: []wire.Loan{{}}})
@@ -35,7 +35,7 @@ func TestCopiesSurviveAMoveOnlyIfTheNodeResumesTheirLease(t *testing.T) {
 			// The first Resume gets no answer.
 			for attempt := uint64(1); attempt <= 2; attempt++ {
 				previous := lease
-				lease = &newStream(nil, nil).lease
+				lease = &newStream(nil).lease
 				lease.resume(previous)
 				previous.handle(renewal("first"))
 				if isServed() || previous.release() {

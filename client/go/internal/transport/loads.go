@@ -247,6 +247,6 @@ func HasEnded(ctx context.Context) bool {
 }
 
 func gettersUnsupported(address string) *Failure {
-	message := address + " cannot call getters: upgrade the node, or let your proxy pass " + cachepb.SessionService
+	message := address + " cannot call getters: let your proxy pass " + cachepb.SessionService
 	return &Failure{Code: codes.Unimplemented, Message: message}
 }

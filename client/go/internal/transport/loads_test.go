@@ -48,7 +48,7 @@ func (keyGetter) Start(_ context.Context, keys []string, _ uint64, report func([
 func TestAnAnnouncedValueWaitsUntilTheNodeIsReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &connection{pool: new(pool)}
-		s := newStream(c, nil)
+		s := newStream(c)
 		attempts := []*cachepb.LoadAttempt{{Id: 1, Key: []byte("wanted")}, {Id: 2, Key: []byte("canceled")}}
 		request := &cachepb.GetterRequest{Attempts: attempts, TimeoutMs: 1000, AnnounceAboveBytes: 4}
 		s.loads.start(request, &call{ctx: t.Context(), options: ReadOptions{Getter: keyGetter{}}})

@@ -133,11 +133,11 @@ func (p *pool) keepConnected(ctx context.Context, t target, ip string, failed ch
 	var retired *connection
 	for ctx.Err() == nil {
 		c, failure := connect(p, t, address)
-		if failure == nil && !c.batcher.legacy.Load() {
+		if failure == nil && !c.isUnary {
 			if lease != nil {
-				c.batcher.first.lease.resume(lease)
+				c.batcher.stream.lease.resume(lease)
 			}
-			lease = &c.batcher.first.lease
+			lease = &c.batcher.stream.lease
 		}
 		if retired != nil {
 			retired.leave()

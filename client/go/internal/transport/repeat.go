@@ -21,10 +21,7 @@ const (
 	MaxKeyBytes = 8192
 )
 
-var (
-	ignoresAttempts = &Failure{Code: codes.Unavailable, Message: "the node is too old for a repeated removal"}
-	mayNotKnowGroup = &Failure{Code: codes.Unavailable, Message: "the node may not know its groups yet"}
-)
+var mayNotKnowGroup = &Failure{Code: codes.Unavailable, Message: "the node may not know its groups yet"}
 
 // Keep has the removal of these keys, tags or prefixes repeated, if its call has failed for a reason that can pass.
 func (t *Transport) Keep(failure *Failure, removal Removal, names ...string) {

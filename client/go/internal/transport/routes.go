@@ -19,8 +19,7 @@ type route struct {
 	readGroup string
 	toOwner   bool
 	// The key is hot.
-	spread    bool
-	hasGetter bool
+	spread bool
 	// The call can do without a node, so it does not wait long for one.
 	hasFallback bool
 }
@@ -135,10 +134,7 @@ func (t *routingTable) pick(to route, failed *connection) *connection {
 		return nil
 	}
 	if to.spread {
-		c := t.random(t.spreadOver(to), failed)
-		if !to.hasGetter || !c.batcher.legacy.Load() {
-			return c
-		}
+		return t.random(t.spreadOver(to), failed)
 	}
 	if c := t.preferred(to, failed); c != nil {
 		return c

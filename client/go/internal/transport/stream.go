@@ -3,7 +3,6 @@
 package transport
 
 import (
-	"context"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -14,8 +13,6 @@ import (
 )
 
 const (
-	// A node stops reading a Batch stream at 256 calls. With one fewer, it still sees cancellations and probes.
-	maxCallsPerStream = 255
 	// A request is full at this size. A node that is short of memory rejects those above 4 KiB.
 	requestBytes = 3 << 10
 	// The ids of calls start at 1.
@@ -24,7 +21,6 @@ const (
 
 // stream is guarded by the mutex of its batcher.
 type stream struct {
-	cancel context.CancelFunc
 	// Signals the sender that there is something to send.
 	wake chan struct{}
 	// All calls, and those of them that have not been sent.
@@ -44,10 +40,9 @@ type stream struct {
 	loads     loads
 }
 
-func newStream(c *connection, cancel context.CancelFunc) *stream {
+func newStream(c *connection) *stream {
 	wake := make(chan struct{}, 1)
 	return &stream{
-		cancel:  cancel,
 		wake:    wake,
 		pending: make(map[uint64]*call),
 		lease:   streamLease{wakeSender: wake, clientLease: clientLease{copies: new(near.Lease)}},

@@ -9,8 +9,8 @@
 //	pool         name resolution, reconnects and the routing table
 //	connection   one node: admission, failure detection and unary calls
 //	writeStreams the streams for the small writes of one connection
-//	batcher      the streams for the Gets of one connection
-//	stream       the calls of one stream, with its loads and its lease
+//	batcher      the Session stream of one connection
+//	stream       the calls of that stream, with its loads and its lease
 package transport
 
 import (
@@ -20,6 +20,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -136,9 +137,10 @@ func (t *Transport) Retries() uint64 {
 // Ready waits for a connection to a node that has a membership.
 func (t *Transport) Ready(ctx context.Context) *Failure {
 	deadline := deadlineOf(ctx, t.pool.config.ReadTimeout)
+	isReady := func(c *connection) bool { return c.isUnary || c.owners.Load().Node != "" }
 	for {
 		table := t.pool.table.Load()
-		if len(table.connections) > 0 && table.connections[0].owners.Load().Node != "" {
+		if slices.ContainsFunc(table.connections, isReady) {
 			return nil
 		}
 		if failure := t.pool.awaitChange(ctx, deadline, table); failure != nil {
@@ -173,7 +175,6 @@ type ReadOptions struct {
 func (o *ReadOptions) route(key string) route {
 	to := routeOf(key)
 	to.readGroup = o.Group
-	to.hasGetter = o.Getter != nil
 	to.hasFallback = o.HasFallback
 	return to
 }
@@ -264,25 +265,18 @@ func (t *Transport) read(
 func (t *Transport) sendRead(
 	ctx context.Context, deadline time.Time, c *connection, options *ReadOptions, query *wire.Query, outcome *reply,
 ) {
-	legacy := c.batcher.legacy.Load()
 	query.Group = options.Group
 	query.HasGetter = options.Getter != nil
-	query.Borrow = options.Near != nil && !legacy && (len(query.Keys) > 0 || options.Near.Wants(query.Key))
-	slots := c.reads[query.Depth]
-	if legacy {
-		if query.HasGetter {
-			*outcome = reply{failure: gettersUnsupported(c.address)}
-			return
-		}
-		slots = c.reads[0]
+	if c.isUnary {
+		*outcome = readWithoutSession(ctx, deadline, c, query)
+		return
 	}
+	query.Borrow = options.Near != nil && (len(query.Keys) > 0 || options.Near.Wants(query.Key))
 	if span := trace.SpanContextFromContext(ctx); span.IsSampled() && !t.pool.config.DisableTracing {
-		// On a Session stream only misses get a span, and on a Batch stream nothing does.
-		if (options.isPlain() || legacy) && c.tryAcquire(c.unaryReads) {
+		// On a Session stream only misses get a span.
+		if options.isPlain() && c.tryAcquire(c.unaryReads) {
 			defer c.release(c.unaryReads)
-			timeout := time.Until(deadline)
 			*outcome = readUnary(ctx, deadline, c, query)
-			outcome.timeout = timeout
 			return
 		}
 		query.Trace = traceOf(span)
@@ -290,6 +284,7 @@ func (t *Transport) sendRead(
 	if c.tryEnter() {
 		defer c.leave()
 	} else {
+		slots := c.reads[query.Depth]
 		if failure := c.acquire(ctx, deadline, slots); failure != nil {
 			*outcome = reply{failure: failure}
 			return
@@ -299,20 +294,32 @@ func (t *Transport) sendRead(
 	c.batcher.read(ctx, deadline, query, options, outcome)
 }
 
+func readWithoutSession(ctx context.Context, deadline time.Time, c *connection, query *wire.Query) reply {
+	if query.HasGetter {
+		return reply{failure: gettersUnsupported(c.address)}
+	}
+	if failure := c.acquire(ctx, deadline, c.unaryReads); failure != nil {
+		return reply{failure: failure}
+	}
+	defer c.release(c.unaryReads)
+	return readUnary(ctx, deadline, c, query)
+}
+
 func readUnary(ctx context.Context, deadline time.Time, c *connection, query *wire.Query) reply {
+	timeout := time.Until(deadline)
 	if query.Key == "" {
 		var response cachepb.GetManyResponse
 		request := &cachepb.GetManyRequest{Group: query.Group, Keys: AsBytes(query.Keys)}
 		failure := c.invoke(ctx, deadline, c.channel, "GetMany", request, &response)
-		return reply{results: wire.FromGetMany(&response), failure: failure}
+		return reply{results: wire.FromGetMany(&response), failure: failure, timeout: timeout}
 	}
 	var response cachepb.GetResponse
 	request := &cachepb.GetRequest{Group: query.Group, Key: []byte(query.Key)}
 	if failure := c.invoke(ctx, deadline, c.channel, "Get", request, &response); failure != nil {
-		return reply{failure: failure}
+		return reply{failure: failure, timeout: timeout}
 	}
 	result := wire.FromGet(&response)
-	return reply{result: result, failure: FromMessage(result.Failure)}
+	return reply{result: result, failure: FromMessage(result.Failure), timeout: timeout}
 }
 
 // IsCached reports whether a key has a fresh value. It neither starts a load nor waits for one.

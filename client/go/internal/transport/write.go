@@ -61,8 +61,6 @@ type write struct {
 	unanswered time.Time
 	// The last failure after which the write may have been applied.
 	doubt *Failure
-	// Whether an attempt without a reply went to a node that does not let it expire.
-	mayNeverExpire bool
 }
 
 // Set stores a value.
@@ -239,7 +237,7 @@ func (w *write) sendTo(ctx context.Context, deadline time.Time, c *connection) *
 
 // sendOnce sends one attempt, on a stream if it can.
 func (w *write) sendOnce(ctx context.Context, deadline time.Time, c *connection) *Failure {
-	if w.streamed != nil && c.streamsWrites() {
+	if w.streamed != nil && c.owners.Load().StreamsWrites {
 		failure := w.sendAttempt(deadline, c, func() *Failure { return w.callOnStream(ctx, deadline, c) })
 		if failure != notStreamed {
 			return failure
@@ -273,43 +271,24 @@ func (w *write) callOnStream(ctx context.Context, deadline time.Time, c *connect
 // sendAttempt gives the request its expiry, and records what a failure of call leaves in doubt.
 func (w *write) sendAttempt(deadline time.Time, c *connection, call func() *Failure) *Failure {
 	expiry := earlier(time.Now().Add(w.lifetime), deadline)
-	expiries := c.clocks.reachedBy(expiry)
-	// A node that has not told its time may be of a release that ignores attempts.
-	expires := len(expiries) > 0
-	if w.doubt != nil && !expires && w.kind != removal {
-		return refused
-	}
-	if w.kind == repeat && !expires {
-		return ignoresAttempts
-	}
-	*w.attempt = &cachepb.Attempt{Expiries: expiries, MayHaveApplied: w.doubt != nil || w.kind == repeat}
+	// Without a reading of the node's clock, the attempt has expired already. The node then replies with its time.
+	*w.attempt = &cachepb.Attempt{Expiries: c.clocks.reachedBy(expiry), MayHaveApplied: w.doubt != nil || w.kind == repeat}
 	failure := call()
 	// A repeat can only invalidate, so it leaves nothing in doubt, and no later write waits for it.
 	if failure == nil || !failure.MayHaveApplied() || w.kind == repeat {
 		return failure
 	}
 	w.doubt = failure
-	switch {
-	case !failure.mayBeOnItsWay():
-		// The attempt has ended, so it cannot undo a later write.
-	case expires:
+	// An attempt that has ended cannot undo a later write.
+	if failure.mayBeOnItsWay() {
 		w.unanswered = later(w.unanswered, expiry)
-	default:
-		w.mayNeverExpire = true
 	}
 	return failure
 }
 
 // mayResend reports whether another node may be tried after this failure.
 func (w *write) mayResend(failure *Failure) bool {
-	switch w.kind {
-	case update:
-		return failure.unavailable() && w.doubt == nil
-	case set:
-		return failure.unavailable() && !w.mayNeverExpire
-	default:
-		return failure.unavailable()
-	}
+	return failure.unavailable() && (w.kind != update || w.doubt == nil)
 }
 
 // keepRemaining leaves out the keys that an expired attempt has removed.

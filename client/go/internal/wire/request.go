@@ -1,5 +1,4 @@
-// Package wire encodes the requests and decodes the responses of the Session stream, and of Batch, which has a subset
-// of its fields.
+// Package wire encodes the requests and decodes the responses of the Session stream.
 //
 // Generated code allocates several objects for each call and each answer. This package allocates only the value of a
 // Get, and leaves the less frequent answers to the generated code. Its tests compare the two.

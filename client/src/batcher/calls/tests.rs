@@ -9,10 +9,8 @@ use groupcache_proto::cache::key_result;
 use super::*;
 use crate::getter::{Loaded, Start};
 
-const MAX_IN_FLIGHT: usize = Method::Batch.max_in_flight();
-
-fn begin(calls: &mut Calls, method: Method) {
-    let number = calls.begin_stream(StreamState::new(method, Arc::default()));
+fn begin(calls: &mut Calls) {
+    let number = calls.begin_stream(StreamState::new(Arc::default()));
     calls.open(number);
 }
 
@@ -22,7 +20,7 @@ fn send(calls: &mut Calls) -> wire::SessionRequest {
 
 fn open_calls() -> Calls {
     let mut calls = Calls::default();
-    begin(&mut calls, Method::Batch);
+    begin(&mut calls);
     calls
 }
 
@@ -64,37 +62,30 @@ fn calls_are_sent_by_group_in_messages_of_limited_size() {
     drop(callers);
 }
 
-/// Catches: more calls than the node accepts. It would stop reading, and not learn that calls are withdrawn.
 #[test]
-fn calls_beyond_the_limit_wait_and_withdrawn_calls_are_not_sent() {
+fn a_withdrawn_call_is_canceled_if_it_was_sent_and_otherwise_is_not_sent() {
     let mut calls = open_calls();
-    let callers: Vec<_> =
-        (0..MAX_IN_FLIGHT + 2).map(|_| calls.enqueue(options("a", None), key(1), 1).unwrap()).collect();
-    assert_eq!(ids(&send(&mut calls))[0].1.len(), MAX_IN_FLIGHT);
-    assert!(calls.next_message(1).is_none());
-    let beyond = MAX_IN_FLIGHT as u64 + 1;
-    calls.withdraw(beyond);
-    calls.withdraw(7);
+    let sent = [(); 3].map(|()| calls.enqueue(options("a", None), key(1), 1).unwrap());
+    send(&mut calls);
+    let queued = [(); 2].map(|()| calls.enqueue(options("a", None), key(1), 1).unwrap());
+    calls.withdraw(2);
+    calls.withdraw(4);
     let next = send(&mut calls);
-    assert_eq!((&next.canceled[..], ids(&next)), (&[7][..], vec![("a", vec![beyond + 1])]));
-    assert!(calls.complete(vec![answer(7)]).is_empty(), "its caller has left");
+    assert_eq!((&next.canceled[..], ids(&next)), (&[2][..], vec![("a", vec![5])]));
+    assert!(calls.complete(vec![answer(2)]).is_empty(), "its caller has left");
     assert_eq!(calls.complete(vec![answer(1), answer(1)]).len(), 1);
-    assert_eq!(calls.streams[&calls.current].in_flight, MAX_IN_FLIGHT - 1);
-    drop(callers);
+    assert_eq!(calls.streams[&calls.current].in_flight, 2);
+    drop((sent, queued));
 }
 
 #[test]
 fn withdrawn_calls_are_removed_from_the_queue() {
     let mut calls = open_calls();
-    let full: Vec<_> =
-        (0..MAX_IN_FLIGHT).map(|_| calls.enqueue(options("a", None), key(1), 1).unwrap()).collect();
-    send(&mut calls);
     for _ in 0..10 * SWEEP_THRESHOLD {
         let (id, _) = calls.enqueue(options("a", None), key(1), 1).unwrap();
         calls.withdraw(id);
     }
     assert!(calls.queued < SWEEP_THRESHOLD, "{}", calls.queued);
-    drop(full);
 }
 
 #[test]
@@ -142,7 +133,7 @@ fn the_end_of_a_stream_fails_only_its_own_calls() {
     let mut calls = open_calls();
     let first = calls.enqueue(options("a", None), key(1), 1).unwrap();
     send(&mut calls);
-    begin(&mut calls, Method::Batch);
+    begin(&mut calls);
     let second = calls.enqueue(options("a", None), key(1), 1).unwrap();
     send(&mut calls);
     let unsent = calls.enqueue(options("a", None), key(1), 1).unwrap();
@@ -162,18 +153,16 @@ fn a_call_with_a_getter_is_sent_only_on_a_session() {
         Arc::default(),
     );
     let is_unavailable = |error| matches!(error, CallError::Failed(failure) if failure.is_unavailable());
-    let mut calls = Calls::default();
-    begin(&mut calls, Method::Session);
+    let mut calls = open_calls();
     let (_, mut plain) = calls.enqueue(options("a", None), key(1), 1).unwrap();
     let (_, mut loading) = calls.enqueue(options("a", Some(&getter)), key(1), 1).unwrap();
     assert_eq!(ids(&send(&mut calls)), [("a", vec![1]), ("a", vec![2])]);
     calls.reject(Status::unimplemented(""));
     assert!(matches!(plain.try_recv(), Ok(Err(CallError::NoStream))));
     assert!(is_unavailable(loading.try_recv().unwrap().unwrap_err()));
-    begin(&mut calls, Method::Batch);
-    assert!(calls.enqueue(options("a", None), key(1), 1).is_ok());
+    assert!(matches!(calls.enqueue(options("a", None), key(1), 1), Err(CallError::NoStream)));
     assert!(is_unavailable(calls.enqueue(options("a", Some(&getter)), key(1), 1).unwrap_err()));
-    begin(&mut calls, Method::Session);
+    begin(&mut calls);
     assert!(calls.enqueue(options("a", Some(&getter)), key(1), 1).is_ok());
 }
 
@@ -182,7 +171,7 @@ fn a_replaced_stream_stays_open_for_its_own_calls_only() {
     let mut calls = open_calls();
     let (id, _first) = calls.enqueue(options("a", None), key(1), 1).unwrap();
     send(&mut calls);
-    begin(&mut calls, Method::Session);
+    begin(&mut calls);
     let _second = calls.enqueue(options("a", None), key(1), 1).unwrap();
     assert!(calls.next_message(1).is_none() && !calls.streams[&1].is_finished());
     calls.withdraw(id);

@@ -132,17 +132,6 @@ class RepeatsTest {
         assertThat(losses).singleElement().asString().contains("rows", "NOT_ALLOWED");
     }
 
-    /** It would store the empty value. */
-    @Test
-    void aNodeThatIgnoresAttemptsGetsNoRepeat() {
-        nodes.tellsTime = false;
-        use(patient("127.0.0.1:1").writeTimeout(Duration.ofSeconds(5)).build(nodes));
-        fail(rows.withTimeout(Calls.LIMIT).setAsync("key", "value"), PARTIAL);
-        client.close();
-        assertThat(nodes.unaryCalls).isEmpty();
-        assertThat(client.stats().lostRemovals()).isEqualTo(1);
-    }
-
     @Test
     void beyondItsBoundsTheClientCountsTheLossLogsItOnceAndFlushesNothing() {
         use(fake.newClient(patient("127.0.0.1")));

@@ -38,7 +38,6 @@ final class ScriptedNodes implements Link.Dialer {
     final BlockingQueue<LeaseRequest> leaseRequests = new LinkedBlockingQueue<>();
     volatile Owners owners = Owners.getDefaultInstance();
     volatile String leaseId = "first";
-    volatile boolean tellsTime = true;
 
     record Read(Node node, SessionCalls options, BatchCall call) {
         SessionResponse.Builder answerWith(String value) {
@@ -107,9 +106,7 @@ final class ScriptedNodes implements Link.Dialer {
         public void open(Listener streamListener) {
             listener = streamListener;
             Owners.Builder first = owners.toBuilder().setNode("cache-" + number);
-            if (tellsTime) {
-                first.setTime(NodeTime.newBuilder().setProcess(number));
-            }
+            first.setTime(NodeTime.newBuilder().setProcess(number));
             respond(SessionResponse.newBuilder().setOwners(first));
         }
 

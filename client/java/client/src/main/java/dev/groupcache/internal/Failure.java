@@ -21,7 +21,6 @@ public record Failure(Code code, String reason, String message, long retryAfterM
 
     static final Failure NO_NODE_RESPONDS = unsent("no node responds");
 
-    static final Failure IGNORES_ATTEMPTS = unsent("the node is too old for a repeated removal");
     static final Failure KEY_VALUE_GROUP = local(Code.INVALID_ARGUMENT, "a key-value group accepts no repeat");
 
     /** Where a call ended. */
@@ -60,7 +59,7 @@ public record Failure(Code code, String reason, String message, long retryAfterM
         return new Failure(code, failure.getReason(), failure.getMessage(), failure.getRetryAfterMs(), stage);
     }
 
-    /** Whether the nodes are unreachable, not ready or too old. */
+    /** Whether the nodes are unreachable or not ready, or a proxy does not pass the call. */
     public boolean meansNoNodeCanServe() {
         return isUnavailable() || (code == Code.UNIMPLEMENTED && !is(LOADER_FAILED));
     }

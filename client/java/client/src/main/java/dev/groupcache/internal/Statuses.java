@@ -33,7 +33,7 @@ final class Statuses {
         return switch (status.getCode()) {
             case OK -> Failure.unreachable(address.toString(), "the node closed the stream");
             case UNAVAILABLE, CANCELLED, INTERNAL, UNKNOWN -> Failure.unreachable(address.toString(), message);
-            case UNIMPLEMENTED -> reported.withHint("is " + address + " the data port of a recent node?");
+            case UNIMPLEMENTED -> reported.withHint("is " + address + " a data port, or a proxy that allows the call?");
             default -> reported;
         };
     }

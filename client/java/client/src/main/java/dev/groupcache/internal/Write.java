@@ -4,7 +4,6 @@ package dev.groupcache.internal;
 import com.google.protobuf.ByteString;
 import groupcache.v1.Cache;
 import groupcache.v1.Cache.AttemptResult;
-import groupcache.v1.Cache.NodeTime;
 import java.util.List;
 import java.util.function.Consumer;
 
@@ -28,8 +27,6 @@ final class Write extends Operation<WriteResult> {
     private long unanswered = System.nanoTime();
     // The last failure after which the write may have been applied.
     private Failure doubt;
-    // Whether an attempt without a reply went to a node that does not let it expire.
-    private boolean mayNeverExpire;
     // The result, while it is held back for A3.
     private WriteResult held;
     private Sender sender;
@@ -111,7 +108,6 @@ final class Write extends Operation<WriteResult> {
         // Of the attempt on its way. Without one, cancelCall is null.
         private Runnable cancelCall;
         private long expiry;
-        private boolean expires;
 
         Sender(Route route) {
             super(Write.this.pool, Write.this, route);
@@ -126,16 +122,8 @@ final class Write extends Operation<WriteResult> {
         @Override
         public void admit() {
             expiry = Loop.earlier(System.nanoTime() + lifetime, deadline);
-            List<NodeTime> expiries = connection.clocks.reachedBy(expiry);
-            // A node that has not told its time may be of a release that ignores attempts.
-            expires = !expiries.isEmpty();
-            if (!expires && (isRepeat || (doubt != null && !request.isRemoval()))) {
-                connection.writes.release();
-                giveUp(Failure.IGNORES_ATTEMPTS);
-                return;
-            }
             Cache.Attempt attempt = Cache.Attempt.newBuilder()
-                    .addAllExpiries(expiries)
+                    .addAllExpiries(connection.clocks.reachedBy(expiry))
                     .setMayHaveApplied(isRepeat || doubt != null)
                     .build();
             cancelCall = connection.call(
@@ -168,11 +156,7 @@ final class Write extends Operation<WriteResult> {
 
         @Override
         boolean failsOver(Failure failure) {
-            return switch (request.method()) {
-                case UPDATE -> failure.isUnavailable() && doubt == null;
-                case SET -> failure.isUnavailable() && !mayNeverExpire;
-                default -> failure.isUnavailable();
-            };
+            return failure.isUnavailable() && (request.method() != Method.UPDATE || doubt == null);
         }
 
         void stop(Failure failure) {
@@ -239,10 +223,8 @@ final class Write extends Operation<WriteResult> {
 
         private void recordDoubt(Failure failure, boolean mayBeOnItsWay) {
             doubt = failure;
-            if (mayBeOnItsWay && expires) {
+            if (mayBeOnItsWay) {
                 unanswered = Loop.later(unanswered, expiry);
-            } else if (mayBeOnItsWay) {
-                mayNeverExpire = true;
             }
         }
     }
