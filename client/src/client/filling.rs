@@ -1,7 +1,6 @@
 //! Cache-aside with a fill lock, for key-value groups.
 
 use std::collections::HashMap;
-use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -120,17 +119,15 @@ struct HeldLock {
     client: Client,
     /// Names the lock. It has no outcome, so sending it releases the lock.
     request: cache::FillRequest,
-    /// `None` if the node does not support extensions.
-    extension_interval: Option<Duration>,
+    extension_interval: Duration,
     has_ended: bool,
 }
 
 impl HeldLock {
     /// Extends the lock until it has passed to another caller, or a write has ended it.
     async fn keep(&self) {
-        let Some(interval) = self.extension_interval else { return pending().await };
         loop {
-            sleep(interval).await;
+            sleep(self.extension_interval).await;
             // After any other failure the lock may still be held.
             let extension = cache::FillRequest { extend: true, ..self.request.clone() };
             if let Err(Failure::Status(status)) = self.client.send_fill(extension).await
@@ -306,9 +303,7 @@ impl Client {
         Ok(ValueOrLock::Lock(HeldLock {
             client: self.clone(),
             request: cache::FillRequest { group, key, token: lock.token, ..Default::default() },
-            extension_interval: lock
-                .can_extend
-                .then(|| Duration::from_millis(lock.lapses_in_ms) / EXTENSIONS),
+            extension_interval: Duration::from_millis(lock.lapses_in_ms) / EXTENSIONS,
             has_ended: false,
         }))
     }

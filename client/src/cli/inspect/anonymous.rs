@@ -15,6 +15,7 @@ pub(super) fn check(nodes: &[StatusResponse]) -> Option<Check> {
     let mut findings = Vec::new();
     for node in nodes {
         match node.anonymous_calls {
+            // Release 0.8 does not count them.
             None => {
                 findings.push(format!("{}: unknown, because it does not count them; upgrade it", node.node));
             }

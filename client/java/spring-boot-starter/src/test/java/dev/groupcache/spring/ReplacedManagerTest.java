@@ -74,10 +74,10 @@ class ReplacedManagerTest {
     }
 
     @Test
-    void servicesWithPrefixesShareKeysAndEvictionsWithEarlierReleasesButNoValues() {
+    void servicesWithPrefixesShareKeysAndEvictionsButNoValues() {
         Methods orders = start(Map.of("spring.cache.redis.key-prefix", "orders:"), null);
         Methods billing = start(Map.of("spring.cache.redis.key-prefix", "billing:"), null);
-        raw.set("a:1", "Sof release 0.6");
+        raw.set("a:1", "Swithout a prefix");
         assertThat(orders.get(1, () -> "own")).isEqualTo("own");
         orders.evict(1);
         orders.get(1, () -> "order");
