@@ -59,11 +59,11 @@ pub(crate) struct Reply<T> {
     pub(crate) answer: Result<T, NodeError>,
 }
 
+const NOT_OFFERED: &str = "it is not the data port of a node, or a proxy does not allow this call";
+
 /// Why a node did not respond.
 pub(crate) struct NodeError {
     pub(crate) message: String,
-    /// The node runs a release that does not implement the call.
-    pub(crate) is_old: bool,
 }
 
 impl<'a> Fanout<'a> {
@@ -132,10 +132,7 @@ impl<'a> Fanout<'a> {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) => status,
                 Err(_) => {
-                    return Err(NodeError {
-                        message: format!("no answer within {time_limit:?}"),
-                        is_old: false,
-                    });
+                    return Err(NodeError { message: format!("no answer within {time_limit:?}") });
                 }
             };
             if !is_blocked(&status) || !self.retries.pause().await {
@@ -145,14 +142,13 @@ impl<'a> Fanout<'a> {
     }
 
     fn node_error(&self, status: &Status) -> NodeError {
-        let is_old = status.code() == Code::Unimplemented;
         let message = match status.source() {
             Some(source) => root_cause(source),
-            None if is_old => "its release does not support this command; upgrade it".to_owned(),
+            None if status.code() == Code::Unimplemented => NOT_OFFERED.to_owned(),
             None if status.code() == Code::Unauthenticated => format!("{}{TOKEN_HINT}", status.message()),
             None => status.message().to_owned(),
         };
-        NodeError { message: format!("{message}{}", self.shared.hint(&message).unwrap_or_default()), is_old }
+        NodeError { message: format!("{message}{}", self.shared.hint(&message).unwrap_or_default()) }
     }
 }
 

@@ -209,12 +209,12 @@ async fn check_fails_for_a_lagging_feed_and_warns_of_advice() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn unresponsive_nodes_and_those_of_an_earlier_release_are_listed() {
+async fn unresponsive_nodes_and_addresses_without_the_service_are_listed() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let stub = Stub::start(Reply::Value);
     let unresponsive = [listener.local_addr().unwrap().to_string()];
-    let old = [stub.address().to_string()];
-    let nodes = [&cluster(&[group("g", 1)]).await[..2], &old].concat();
+    let other = [stub.address().to_string()];
+    let nodes = [&cluster(&[group("g", 1)]).await[..2], &other].concat();
     for command in ["status", "check", "top --interval 100ms", "hot", "explain g k"] {
         let (code, text) = run(&unresponsive, "", &format!("{command} --deadline 100ms"));
         assert!(
@@ -222,11 +222,8 @@ async fn unresponsive_nodes_and_those_of_an_earlier_release_are_listed() {
             "{text}"
         );
         let (code, text) = run(&nodes, "", &format!("{command} --deadline 60s"));
-        assert!(
-            text.contains(&old[0]) && text.contains("its release does not support this command"),
-            "{text}"
-        );
-        assert_eq!(code, i32::from(command != "check"), "{text}");
+        assert!(text.contains(&other[0]) && text.contains("a proxy does not allow this call"), "{text}");
+        assert_eq!(code, 1, "{text}");
     }
 }
 

@@ -27,16 +27,8 @@ pub(super) fn of(nodes: &NodeResponses<StatusResponse>) -> Vec<Check> {
     if nodes.answers.is_empty() && nodes.failures.is_empty() {
         return Vec::new();
     }
-    let mut silent = Vec::new();
-    let mut other_releases = Vec::new();
-    for (address, failure) in &nodes.failures {
-        let finding = format!("{address}: {}", failure.message);
-        if failure.is_old {
-            other_releases.push(finding);
-        } else {
-            silent.push(finding);
-        }
-    }
+    let silent: Vec<_> =
+        nodes.failures.iter().map(|(address, failure)| format!("{address}: {}", failure.message)).collect();
     let silent_count = silent.len();
     let mut checks = vec![Check::new(
         ["every node answers", "a node does not answer"],
@@ -44,19 +36,15 @@ pub(super) fn of(nodes: &NodeResponses<StatusResponse>) -> Vec<Check> {
         silent,
         "check that it runs, its address and the token, and read its log; an overloaded node may be slow to accept connections",
     )];
-    if nodes.answers.is_empty() && other_releases.is_empty() {
-        return checks;
-    }
-    other_releases.extend(differences(&nodes.answers, |node| format!("release {}", node.release)));
-    checks.push(Check::new(
-        ["all nodes run the same release", "the nodes run different releases"],
-        Warning,
-        other_releases,
-        "finish the upgrade",
-    ));
     if nodes.answers.is_empty() {
         return checks;
     }
+    checks.push(Check::new(
+        ["all nodes run the same release", "the nodes run different releases"],
+        Warning,
+        differences(&nodes.answers, |node| format!("release {}", node.release)),
+        "finish the upgrade",
+    ));
     checks.push(Check::new(
         ["every member of the ring was asked", "a member of the ring was not asked"],
         Warning,
