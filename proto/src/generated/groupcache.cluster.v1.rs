@@ -118,7 +118,7 @@ pub struct Configuration {
     #[prost(uint64, tag = "6")]
     pub longest_staleness_bound_ms: u64,
     /// All settings of groups and loaders as JSON, with the field names of a CacheCluster's spec. If it is not empty,
-    /// nodes ignore `groups` and `loaders`. Empty: written by an operator of the first release.
+    /// nodes ignore `groups` and `loaders`. Empty only in snapshots that the first release has stored.
     #[prost(string, tag = "7")]
     pub settings: ::prost::alloc::string::String,
 }
@@ -222,8 +222,7 @@ pub struct Loader {
     #[prost(message, optional, tag = "10")]
     pub circuit_breaker: ::core::option::Option<CircuitBreaker>,
     /// How to verify the loader's certificate. Absent: https URLs are verified against public CAs, and other loaders are
-    /// called in plaintext. Releases without this field ignore it and would send keys in plaintext or fail to load, so set
-    /// it only if all nodes support it.
+    /// called in plaintext.
     #[prost(message, optional, tag = "11")]
     pub tls: ::core::option::Option<LoaderTls>,
     #[prost(oneof = "loader::Kind", tags = "2, 3, 4")]

@@ -83,7 +83,7 @@ pub struct FillToken {
     /// even after that.
     #[prost(uint64, tag = "2")]
     pub lapses_in_ms: u64,
-    /// True if the node supports FillRequest.extend. Otherwise such a request would release the lock.
+    /// Always true. Clients of release 0.8 send FillRequest.extend only then.
     #[prost(bool, tag = "3")]
     pub can_extend: bool,
 }
@@ -646,7 +646,7 @@ pub struct Owners {
     /// The names of the nodes that own keys. Empty: send Gets to any node.
     #[prost(string, repeated, tag = "4")]
     pub owners: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The time of the node that sends this, for Attempt. Absent: the node ignores Attempt.
+    /// The time of the node that sends this, for Attempt.
     #[prost(message, optional, tag = "5")]
     pub time: ::core::option::Option<NodeTime>,
     /// The zone of each of `owners`, in the same order; an empty name if it is unknown.
@@ -655,7 +655,7 @@ pub struct Owners {
     /// The XXH64 (seed 0) of each name and alias of the groups with a copy in each zone. Read those in the client's zone.
     #[prost(fixed64, repeated, tag = "7")]
     pub zone_groups: ::prost::alloc::vec::Vec<u64>,
-    /// True if Stream reports Failure.partial, so that writes on it lose nothing against unary calls.
+    /// True if writes may use Stream. Nodes always set it.
     #[prost(bool, tag = "8")]
     pub streams_writes: bool,
 }
@@ -2105,7 +2105,7 @@ pub struct GetterRequest {
     /// The rest of the group's load timeout, in milliseconds. After it, the load fails for all callers that wait for it.
     #[prost(uint64, tag = "3")]
     pub timeout_ms: u64,
-    /// Announce values of more than this many bytes, with GetterResult.announced_bytes. 0: the node does not support that.
+    /// Announce values of more than this many bytes, with GetterResult.announced_bytes. 0: no limit.
     #[prost(uint32, tag = "4")]
     pub announce_above_bytes: u32,
 }

@@ -550,7 +550,7 @@ type FillToken struct {
 	// Milliseconds until the lock expires and the next caller also gets a token. The first value to arrive is stored,
 	// even after that.
 	LapsesInMs uint64 `protobuf:"varint,2,opt,name=lapses_in_ms,json=lapsesInMs,proto3" json:"lapses_in_ms,omitempty"`
-	// True if the node supports FillRequest.extend. Otherwise such a request would release the lock.
+	// Always true. Clients of release 0.8 send FillRequest.extend only then.
 	CanExtend     bool `protobuf:"varint,3,opt,name=can_extend,json=canExtend,proto3" json:"can_extend,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3280,13 +3280,13 @@ type Owners struct {
 	Sequence uint64 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	// The names of the nodes that own keys. Empty: send Gets to any node.
 	Owners []string `protobuf:"bytes,4,rep,name=owners,proto3" json:"owners,omitempty"`
-	// The time of the node that sends this, for Attempt. Absent: the node ignores Attempt.
+	// The time of the node that sends this, for Attempt.
 	Time *NodeTime `protobuf:"bytes,5,opt,name=time,proto3" json:"time,omitempty"`
 	// The zone of each of `owners`, in the same order; an empty name if it is unknown.
 	Zones []string `protobuf:"bytes,6,rep,name=zones,proto3" json:"zones,omitempty"`
 	// The XXH64 (seed 0) of each name and alias of the groups with a copy in each zone. Read those in the client's zone.
 	ZoneGroups []uint64 `protobuf:"fixed64,7,rep,packed,name=zone_groups,json=zoneGroups,proto3" json:"zone_groups,omitempty"`
-	// True if Stream reports Failure.partial, so that writes on it lose nothing against unary calls.
+	// True if writes may use Stream. Nodes always set it.
 	StreamsWrites bool `protobuf:"varint,8,opt,name=streams_writes,json=streamsWrites,proto3" json:"streams_writes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -336,7 +336,7 @@ type GetterRequest struct {
 	Attempts []*LoadAttempt `protobuf:"bytes,2,rep,name=attempts,proto3" json:"attempts,omitempty"`
 	// The rest of the group's load timeout, in milliseconds. After it, the load fails for all callers that wait for it.
 	TimeoutMs uint64 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
-	// Announce values of more than this many bytes, with GetterResult.announced_bytes. 0: the node does not support that.
+	// Announce values of more than this many bytes, with GetterResult.announced_bytes. 0: no limit.
 	AnnounceAboveBytes uint32 `protobuf:"varint,4,opt,name=announce_above_bytes,json=announceAboveBytes,proto3" json:"announce_above_bytes,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
