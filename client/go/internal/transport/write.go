@@ -272,7 +272,8 @@ func (w *write) callOnStream(ctx context.Context, deadline time.Time, c *connect
 func (w *write) sendAttempt(deadline time.Time, c *connection, call func() *Failure) *Failure {
 	expiry := earlier(time.Now().Add(w.lifetime), deadline)
 	// Without a reading of the node's clock, the attempt has expired already. The node then replies with its time.
-	*w.attempt = &cachepb.Attempt{Expiries: c.clocks.reachedBy(expiry), MayHaveApplied: w.doubt != nil || w.kind == repeat}
+	expiries := c.clocks.reachedBy(expiry)
+	*w.attempt = &cachepb.Attempt{Expiries: expiries, MayHaveApplied: w.doubt != nil || w.kind == repeat}
 	failure := call()
 	// A repeat can only invalidate, so it leaves nothing in doubt, and no later write waits for it.
 	if failure == nil || !failure.MayHaveApplied() || w.kind == repeat {
