@@ -71,7 +71,7 @@ struct LeaseState {
     /// Increases when all copies are dropped for good.
     term: u64,
     expires_at: Duration,
-    /// Set if the lease is resumable, with the number of the last attempt. Its ID is a secret.
+    /// Set once a node has named the lease, with the number of the last attempt. Its ID is a secret.
     resume: Option<wire::Resume>,
     /// The [`Lease::stream`] that carries the lease.
     stream: u64,
@@ -165,8 +165,7 @@ impl LeasedCopy {
     /// False if it can never be served again. A valid copy is suspended while its lease is expired (C9).
     fn is_valid(&self, lease: &LeaseState, group: &str, key: &[u8], now: Duration) -> bool {
         let invalidations = &lease.invalidations;
-        let is_leased = self.term == lease.term && (now < lease.expires_at || lease.resume.is_some());
-        if !is_leased || now >= self.expires_at || invalidations.is_recalled(self.sequence) {
+        if self.term != lease.term || now >= self.expires_at || invalidations.is_recalled(self.sequence) {
             return false;
         }
         let checked = self.checked.load(Ordering::Relaxed);
@@ -232,13 +231,10 @@ impl Lease {
         };
     }
 
-    /// Extends the lease. One that has expired and is not resumable loses its copies (C6).
     pub(crate) fn renew(&self, until: Duration) {
-        let Some(mut state) = self.lock() else { return };
-        if state.resume.is_none() && self.now() >= state.expires_at {
-            state.term += 1;
+        if let Some(mut state) = self.lock() {
+            state.expires_at = state.expires_at.max(until);
         }
-        state.expires_at = state.expires_at.max(until);
     }
 
     /// Stops serving the copies until another stream has resumed the lease.

@@ -18,6 +18,9 @@ const MESSAGE_HEADER_BYTES: usize = 5;
 /// How soon it looks for the answer to a heartbeat.
 const READ_DELAY: Duration = Duration::from_millis(200);
 
+/// How often an idle client looks for invalidations.
+const IDLE_READ_DELAY: Duration = Duration::from_secs(2);
+
 /// One stream on its own connection. It can receive 64 KiB in all, the initial flow-control window.
 #[derive(Debug)]
 pub struct LeaseStream {
@@ -28,6 +31,8 @@ pub struct LeaseStream {
     heartbeat: Option<Instant>,
     /// The calls for the next heartbeat's message.
     calls: Vec<u8>,
+    /// True if it lets its first lease expire, like a client that reads no more.
+    pub is_idle: bool,
     /// When [`LeaseStream::step`] has something to do.
     pub due: Instant,
     /// The end of its lease.
@@ -57,6 +62,7 @@ impl LeaseStream {
             messages: Vec::new(),
             heartbeat: None,
             calls: field(1, [field(1, group), field(2, get_many), number_field(4, 1)].concat()),
+            is_idle: false,
             due: Instant::now(),
             lease_end: Instant::now(),
             loans: 0,
@@ -80,10 +86,16 @@ impl LeaseStream {
             return Ok(());
         }
         self.due = now + READ_DELAY;
-        if self.heartbeat.is_none() {
+        if self.heartbeat.is_some() {
+            return Ok(());
+        }
+        if self.is_idle && self.calls.is_empty() {
+            self.due = now + IDLE_READ_DELAY;
+        } else {
             self.heartbeat = Some(now);
             let calls = std::mem::take(&mut self.calls);
-            self.send(&[calls, field(4, number_field(1, 1))].concat())?;
+            let resumable_heartbeat = [number_field(1, 1), number_field(4, 1)].concat();
+            self.send(&[calls, field(4, resumable_heartbeat)].concat())?;
         }
         Ok(())
     }

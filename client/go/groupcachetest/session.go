@@ -4,6 +4,7 @@ package groupcachetest
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"io"
 	"sync"
@@ -193,9 +194,12 @@ func (s *session) handleLease(request *cachepb.LeaseRequest) {
 		<-s.invalidating
 	}
 	if request.GetHeartbeat() {
-		s.hasLease.Store(true)
-		renewal := &cachepb.Renewal{LeaseMs: leaseMillis, NextHeartbeatMs: heartbeatMillis}
-		s.send(&cachepb.SessionResponse{Lease: &cachepb.LeaseResponse{Renewal: renewal}})
+		lease := &cachepb.LeaseResponse{Renewal: &cachepb.Renewal{LeaseMs: leaseMillis, NextHeartbeatMs: heartbeatMillis}}
+		if !s.hasLease.Swap(true) {
+			// Each stream has a new lease, as at a node that has forgotten the last one.
+			lease.LeaseId = []byte(rand.Text())
+		}
+		s.send(&cachepb.SessionResponse{Lease: lease})
 	}
 }
 

@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_resumable_lease_is_renewed_only_while_it_is_used_and_is_resumed_at_once() {
+    async fn a_lease_is_renewed_only_while_it_is_used_and_is_resumed_at_once() {
         let origin = Instant::now();
         let cache = Arc::new(LeasedCache::new(1 << 20, Arc::new(move || origin.elapsed())));
         let lease = Lease::new(cache.clone());

@@ -15,6 +15,7 @@ fn lease() -> (Lease, Arc<AtomicU64>) {
     let read = time.clone();
     let clock = Arc::new(move || Duration::from_millis(read.load(Ordering::Relaxed)));
     let lease = Lease::new(Arc::new(LeasedCache::new(MAX_BYTES, clock)));
+    lease.identify(b"id");
     lease.renew(LEASE);
     (lease, time)
 }
@@ -68,19 +69,15 @@ fn an_invalidation_covers_stored_copies_and_overtaken_answers_but_not_later_loan
 }
 
 #[test]
-fn a_renewal_does_not_revive_the_copies_of_an_expired_lease() {
+fn a_renewal_never_shortens_a_lease() {
     let (lease, time) = lease();
     store(&lease, "read", 1);
-    store(&lease, "unread", 1);
     lease.renew(LEASE * 2);
     lease.renew(LEASE);
     time.store(3_999, Ordering::Relaxed);
     assert!(has(&lease, "read"));
     time.store(4_000, Ordering::Relaxed);
     assert!(!has(&lease, "read"));
-    store(&lease, "late", 1);
-    lease.renew(LEASE * 3);
-    assert!(!has(&lease, "unread") && !has(&lease, "late"));
 }
 
 #[test]
@@ -147,15 +144,9 @@ fn copies_and_their_tags_take_no_more_memory_than_the_limit() {
     assert!(message.is_unique(), "a copy shares the message");
 }
 
-fn resumable_lease() -> (Lease, Arc<AtomicU64>) {
-    let (lease, time) = lease();
-    lease.identify(b"id");
-    (lease, time)
-}
-
 #[test]
-fn a_resumable_lease_suspends_its_copies_and_revives_those_that_were_not_invalidated() {
-    let (lease, time) = resumable_lease();
+fn an_expired_lease_suspends_its_copies_and_revives_those_that_were_not_invalidated() {
+    let (lease, time) = lease();
     store(&lease, "kept", 1);
     store(&lease, "removed", 1);
     time.store(2_000, Ordering::Relaxed);
@@ -192,7 +183,7 @@ fn a_renewal_does_not_revive_a_removed_copy_that_a_get_has_already_found() {
 #[test]
 fn a_moved_lease_ignores_its_old_stream_and_keeps_its_copies_only_under_the_same_id() {
     for id in ["id", "another", ""] {
-        let (old, _) = resumable_lease();
+        let (old, _) = lease();
         old.invalidate(&wire::Invalidation { recall_below: 5, ..invalidation(5) });
         store(&old, "ada", 5);
         let (new, resume) = old.move_to(Arc::default());
@@ -210,7 +201,7 @@ fn a_moved_lease_ignores_its_old_stream_and_keeps_its_copies_only_under_the_same
 
 #[test]
 fn a_repeated_invalidation_does_not_hide_a_later_one() {
-    let (lease, _) = resumable_lease();
+    let (lease, _) = lease();
     store(&lease, "ada", 2);
     for sequence in [1, 3, 1] {
         lease.invalidate(&wire::Invalidation { tags: vec!["tag-ada".into()], ..invalidation(sequence) });

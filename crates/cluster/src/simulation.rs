@@ -133,15 +133,11 @@ pub enum Rule {
     AwaitHolders,
     /// N5: a client's lease ends before the node's own.
     NestedLease,
-    /// N6: a new lease starts with a recall of all earlier loans.
-    RecallAfterExpiry,
     /// N7: a node that stops waits for its holders before it releases its lease.
     AwaitBeforeRelease,
     /// N8: a process assumes that its predecessor's leases are still valid.
     AwaitPredecessor,
-    /// A client that asks for a resumable lease gets one. Without this, it gets one that ends with its stream.
-    ResumableLeases,
-    /// N10: a resumable lease gets its invalidations after it has expired.
+    /// N10: a lease gets its invalidations after it has expired.
     InvalidateExpired,
     /// N11: a resumed lease starts with the unacknowledged invalidations.
     ReplayOnResume,

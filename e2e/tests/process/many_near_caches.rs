@@ -1,7 +1,7 @@
 //! 2,000 clients hold leases and copies from each of three full nodes.
 //!
-//! They borrow more copies than a node can record, and then only renew their leases. A node stays within its memory
-//! limit and uses under 0.1 cores, and a removal reaches every holder.
+//! They borrow more copies than a node can record, and then fall idle, but one in seven keeps renewing its leases.
+//! A node stays within its memory limit and uses under 0.1 cores, and a removal reaches every holder.
 //!
 //! Guarantees: P6, P13.
 
@@ -18,6 +18,8 @@ use groupcache_e2e::{http, sized, wait};
 use serde_json::json;
 
 const CLIENTS: usize = 2000;
+/// One in so many keeps renewing, which makes about 1,000 heartbeats per second at each node.
+const RENEWING_SHARE: usize = 7;
 const LIMIT_MIB: u64 = 256;
 /// Clients that connect at about the same time borrow different keys, so that they need more records than a node has.
 const KEYS: usize = 64 * KEYS_PER_CLIENT;
@@ -89,18 +91,26 @@ fn two_thousand_near_caches_fit_and_are_cheap_while_idle() {
     let mut nodes = start_full_nodes(&keys).unwrap();
     let addresses = nodes.data();
     let mut streams = Vec::new();
-    for keys in keys.chunks(KEYS_PER_CLIENT).cycle().take(CLIENTS) {
+    for (client, keys) in keys.chunks(KEYS_PER_CLIENT).cycle().take(CLIENTS).enumerate() {
         let next = Instant::now() + RAMP_TIME / CLIENTS as u32;
-        streams.extend(addresses.iter().map(|node| LeaseStream::open(*node, "g", keys).unwrap()));
+        for node in &addresses {
+            let mut stream = LeaseStream::open(*node, "g", keys).unwrap();
+            stream.is_idle = client % RENEWING_SHARE != 0;
+            streams.push(stream);
+        }
         run_until(&mut streams, next).unwrap();
     }
     run_until(&mut streams, Instant::now() + IDLE_TIME / 4).unwrap();
 
     let before: Vec<f64> = nodes.nodes.iter_mut().map(|node| cpu_seconds(node).unwrap()).collect();
-    run_until(&mut streams, Instant::now() + IDLE_TIME).unwrap();
+    let end = Instant::now() + IDLE_TIME;
+    run_until(&mut streams, end).unwrap();
     let used = nodes.nodes.iter_mut().zip(before).map(|(node, before)| cpu_seconds(node).unwrap() - before);
     let cores = used.fold(0.0, f64::max) / IDLE_TIME.as_secs_f64();
-    assert!(streams.iter().all(|stream| stream.lease_end > Instant::now()), "a client has no lease");
+    assert!(
+        streams.iter().all(|stream| stream.is_idle || stream.lease_end > end - IDLE_TIME / 4),
+        "a lease is not renewed"
+    );
 
     let started = Instant::now();
     let removal = thread::spawn(move || http::send("DELETE", addresses[0], "/v1/groups/g/prefixes/100-"));
@@ -109,7 +119,13 @@ fn two_thousand_near_caches_fit_and_are_cheap_while_idle() {
     }
     let took = format_time(started.elapsed());
     assert_eq!(removal.join().unwrap().unwrap().status, 204);
-    assert!(streams.iter().all(|stream| stream.loans == 0 || stream.removed_prefixes == 1));
+    // It has not waited for the idle ones.
+    wait::until("every holder to hear of the removal", TIMEOUT, || {
+        streams.iter_mut().try_for_each(LeaseStream::step)?;
+        ensure!(streams.iter().all(|stream| stream.loans == 0 || stream.removed_prefixes == 1));
+        Ok(())
+    })
+    .unwrap();
 
     let loans: usize = streams.iter().map(|stream| stream.loans).sum();
     drop(streams);

@@ -8,7 +8,6 @@ use bytes::Bytes;
 use groupcache_group::group::{Answer, Group};
 use groupcache_group::lending::{self, Borrower, Copies, Invalidation, Notices, Renewal};
 use groupcache_group::peer::{LeaseSecret, PurgeTarget, Resume};
-use groupcache_group::simulation::{Rule, is_off};
 use groupcache_group::value::Key;
 use groupcache_proto::cache as wire;
 use parking_lot::Mutex;
@@ -19,14 +18,20 @@ use crate::grpc::stream::StreamContext;
 /// The most tags in the loans of one message, with their overhead in memory. Further answers with tags are not lent.
 const MAX_TAG_BYTES: usize = 256 << 10;
 
+/// The answer to each heartbeat of a stream that has not asked for a resumable lease (C6).
+const REFUSAL: Renewal = Renewal { lease: Duration::ZERO, next_heartbeat: Duration::from_secs(60) };
+
 /// Shared by a stream and its calls, which all run in the stream's task.
 #[derive(Clone)]
 pub(crate) struct StreamLease(Arc<Mutex<LeaseState>>);
 
 struct LeaseState {
     context: StreamContext,
-    borrower: Borrower,
-    /// The id of a resumable lease, until it is sent.
+    /// `None` if the stream gets no lease.
+    borrower: Option<Borrower>,
+    /// The answer to the heartbeat of such a stream, until it is sent.
+    refusal: Option<Renewal>,
+    /// The id of the lease, until it is sent.
     unsent_id: Bytes,
     /// The loans for the next message.
     loans: Vec<wire::Loan>,
@@ -36,15 +41,27 @@ struct LeaseState {
 impl StreamLease {
     /// The lease that a stream's first request asks for.
     pub(crate) fn new(context: &StreamContext, request: &wire::LeaseRequest) -> Self {
-        let (borrower, unsent_id) = open(context, request);
-        let state =
-            LeaseState { context: context.clone(), borrower, unsent_id, loans: Vec::new(), tag_bytes: 0 };
+        let (borrower, id) = open(context, request).unzip();
+        let state = LeaseState {
+            context: context.clone(),
+            borrower,
+            refusal: None,
+            unsent_id: id.unwrap_or_default(),
+            loans: Vec::new(),
+            tag_bytes: 0,
+        };
         StreamLease(Arc::new(Mutex::new(state)))
     }
 
     /// Handles a client's message, before its calls.
     pub(crate) fn receive(&self, request: &wire::LeaseRequest) {
-        let LeaseState { context, borrower, .. } = &mut *self.0.lock();
+        let LeaseState { context, borrower, refusal, .. } = &mut *self.0.lock();
+        let Some(borrower) = borrower else {
+            if request.heartbeat {
+                *refusal = Some(REFUSAL);
+            }
+            return;
+        };
         borrower.acknowledge(request.acknowledged);
         if request.release {
             borrower.release();
@@ -70,8 +87,8 @@ impl StreamLease {
         if state.tag_bytes + tag_bytes > MAX_TAG_BYTES {
             return;
         }
-        let Some(group) = group.read_through() else { return };
-        let Some(loan) = group.lend(&state.borrower, name, key, answer) else { return };
+        let Some((borrower, group)) = state.borrower.as_ref().zip(group.read_through()) else { return };
+        let Some(loan) = group.lend(borrower, name, key, answer) else { return };
         state.tag_bytes += tag_bytes;
         state.loans.push(wire::Loan {
             call_id,
@@ -85,7 +102,11 @@ impl StreamLease {
     /// What to add to the next message. Call it last, so that no answer is sent before its loan.
     pub(crate) fn poll_response(&self, cx: &mut Context<'_>) -> Option<wire::LeaseResponse> {
         let mut state = self.0.lock();
-        let mut notices = match state.borrower.poll_notices(cx) {
+        let Some(borrower) = &mut state.borrower else {
+            let renewal = Some(renewal_to_wire(state.refusal.take()?));
+            return Some(wire::LeaseResponse { renewal, ..wire::LeaseResponse::default() });
+        };
+        let mut notices = match borrower.poll_notices(cx) {
             Poll::Ready(notices) => notices,
             Poll::Pending if state.loans.is_empty() && state.unsent_id.is_empty() => return None,
             Poll::Pending => Notices::default(),
@@ -109,22 +130,22 @@ impl StreamLease {
 }
 
 /// Resumes a lease, or starts a new one. Also returns its id: a secret, followed by this node's name.
-fn open(context: &StreamContext, request: &wire::LeaseRequest) -> (Borrower, Bytes) {
+fn open(context: &StreamContext, request: &wire::LeaseRequest) -> Option<(Borrower, Bytes)> {
     if let Some(wanted) = &request.resume
         && let Some(borrower) = resume(context, wanted)
     {
-        return (borrower, wanted.lease_id.clone());
+        return Some((borrower, wanted.lease_id.clone()));
+    }
+    if !request.resumable {
+        return None;
     }
     let groups = context.calls.groups();
-    if !request.resumable || is_off(Rule::ResumableLeases) {
-        return (Borrower::new(groups.lender().clone()), Bytes::new());
-    }
     let secret = LeaseSecret(rand::random());
     let mut id = secret.0.to_vec();
     if let Some(view) = groups.view() {
         id.extend_from_slice(view.me().as_bytes());
     }
-    (Borrower::resumable(groups.lender().clone(), secret), id.into())
+    Some((Borrower::new(groups.lender().clone(), secret), id.into()))
 }
 
 /// Takes over a lease of this node. One of another node is released there, so that no write waits for it.

@@ -36,7 +36,7 @@ fn lending(source: &Source) -> Configuration {
     let plain = users(source.address);
     let mut settings: Value = serde_json::from_str(&plain.settings).unwrap();
     settings["groups"][0]["nearCache"] = json!("Leased");
-    // Long, so that a lease outlasts each step on a busy host.
+    // Long, so that the nodes keep their own leases on a busy host.
     Configuration { settings: settings.to_string(), staleness_bound_ms: 4_000, ..plain }
 }
 
@@ -79,12 +79,11 @@ impl Holder {
     /// Returns the end of the lease; `None` if it is refused.
     async fn renew(&mut self) -> Option<Instant> {
         let sent = Instant::now();
-        self.send(LeaseRequest { heartbeat: true, ..Default::default() });
-        let lease = self.receive().await.renewal.unwrap().lease_ms;
+        let lease = self.begin(None).await.renewal.unwrap().lease_ms;
         (lease > 0).then(|| sent + Duration::from_millis(lease.into()))
     }
 
-    /// Sends the first request of a stream with a resumable lease.
+    /// Sends a heartbeat, with all that the first request of a stream needs.
     async fn begin(&mut self, resume: Option<Resume>) -> LeaseResponse {
         self.send(LeaseRequest { heartbeat: true, resumable: true, resume, ..Default::default() });
         self.receive().await
@@ -124,25 +123,63 @@ async fn a_remove_at_another_node_waits_for_the_acknowledgement_or_the_lease() {
     assert_eq!((loans[0].call_id, loans[0].index, loans[1].index), (7, 0, 1));
     assert!(loans[0].tags == ["t"] && (1..=60_000).contains(&loans[0].ttl_ms), "{loans:?}");
 
-    let lease_end = holder.renew().await.unwrap();
-    let slow_holder = async {
-        let invalidation = holder.invalidation().await;
-        assert!(invalidation.group == "users" && invalidation.keys == [hit.as_bytes()], "{invalidation:?}");
-        assert!(invalidation.sequence > loans[0].sequence);
-        sleep(Duration::from_millis(100)).await;
-        holder.send(LeaseRequest { acknowledged: invalidation.sequence, ..Default::default() });
-        Instant::now()
-    };
-    let removal = async { writer.remove(remove(&hit)).await.map(|_| Instant::now()).unwrap() };
-    let (acknowledged, removed) = tokio::join!(slow_holder, removal);
-    assert!((acknowledged..lease_end).contains(&removed));
+    // On a busy host, the lease may end first.
+    let mut loan = loans[0].sequence;
+    let mut loan_count = 2;
+    loop {
+        let lease_end = holder.renew().await.unwrap();
+        let slow_holder = async {
+            let invalidation = holder.invalidation().await;
+            assert!(
+                invalidation.group == "users" && invalidation.keys == [hit.as_bytes()],
+                "{invalidation:?}"
+            );
+            assert!(invalidation.sequence > loan);
+            sleep(Duration::from_millis(100)).await;
+            let acknowledged = Instant::now();
+            holder.send(LeaseRequest { acknowledged: invalidation.sequence, ..Default::default() });
+            acknowledged
+        };
+        let removal = async { writer.remove(remove(&hit)).await.map(|_| Instant::now()).unwrap() };
+        let (acknowledged, removed) = tokio::join!(slow_holder, removal);
+        assert!(removed >= acknowledged.min(lease_end));
+        if removed < lease_end {
+            break;
+        }
+        assert!(loan_count < 10, "no acknowledgement has ended the wait");
+        writer.set(set(&hit, "set")).await.unwrap();
+        loan = holder.borrow(&[&hit]).await[0].sequence;
+        loan_count += 1;
+    }
 
     let lease_end = holder.renew().await.unwrap();
     drop(holder);
     writer.remove(remove(&miss)).await.unwrap();
     assert!(Instant::now() >= lease_end, "a broken stream releases nothing");
     assert_eq!(cluster.nodes[1].groups().get("users").unwrap().stats().removes_barred, 0);
-    assert_eq!(metric(&cluster.nodes[0], "groupcache_near_cache_loans_total").await, 2);
+    assert_eq!(metric(&cluster.nodes[0], "groupcache_near_cache_loans_total").await, loan_count);
+}
+
+#[tokio::test]
+async fn a_client_that_asks_for_no_resumable_lease_reads_without_loans() {
+    let source = Source::start().await;
+    source.put("k", "v");
+    let cluster = Cluster::start(1, lending(&source)).await;
+    let mut holder = Holder::open(&cluster.nodes[0], "").await;
+    let calls = vec![BatchCall { id: 7, deadline_ms: 0, wanted: Some(Wanted::Key("k".into())) }];
+    let groups = vec![SessionCalls { group: "users".into(), calls, borrow: true, ..Default::default() }];
+    holder.send(LeaseRequest { heartbeat: true, ..Default::default() });
+    let refusal = holder.receive().await;
+    assert!(refusal.lease_id.is_empty());
+    assert!(refusal.renewal.is_some_and(|renewal| renewal.lease_ms == 0 && renewal.next_heartbeat_ms > 0));
+
+    holder.requests.unbounded_send(SessionRequest { groups, ..Default::default() }).unwrap();
+    let response = timeout(TIMEOUT, holder.responses.message()).await.unwrap().unwrap().unwrap();
+    assert!(
+        matches!(response.answers[0].answer, Some(Answer::Get(_))) && response.lease.is_none(),
+        "{response:?}"
+    );
+    assert_eq!(holder.renew().await, None, "only the first request counts");
 }
 
 #[tokio::test]
@@ -218,7 +255,7 @@ async fn a_node_that_stops_keeps_its_own_lease_until_those_of_its_clients_have_e
 }
 
 #[tokio::test]
-async fn a_lease_is_not_renewed_after_its_token_has_lost_the_group() {
+async fn no_copy_outlasts_the_lease_in_which_its_token_has_lost_the_group() {
     let source = Source::start().await;
     source.put("k", "v");
     let (node, _tokens) = start_without_snapshot().await;
@@ -232,11 +269,21 @@ async fn a_lease_is_not_renewed_after_its_token_has_lost_the_group() {
     idle.borrow(&["k"]).await;
     let mut holder = Holder::open(&cluster.nodes[0], READER).await;
     holder.renew().await.unwrap();
-    holder.borrow(&["k"]).await;
-    holder.renew().await.unwrap();
+    let loans = holder.borrow(&["k"]).await;
+    let lease_end = holder.renew().await.unwrap();
     cluster.configuration.access = access(Verb::Remove);
     apply(&cluster.nodes[0], cluster.snapshot(Version::new(1, 2))).await;
-    assert_eq!(holder.renew().await, None);
+    let next_lease = async {
+        loop {
+            let response = holder.begin(None).await;
+            if response.renewal.unwrap().lease_ms > 0 {
+                return response;
+            }
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    let renewed = timeout(TIMEOUT, next_lease).await.unwrap();
+    assert!(Instant::now() >= lease_end && renewed.invalidations[0].recall_below > loans[0].sequence);
 
     let what = PurgeTarget::Keys([Key::new("k", 1).unwrap()].into());
     cluster.nodes[0].groups().get("users").unwrap().read_through().unwrap().purge(

@@ -1902,7 +1902,7 @@ pub struct LeaseRequest {
     /// resumed, and let the node end its side before closing the connection. Ignore later renewals and loans.
     #[prost(bool, tag = "3")]
     pub release: bool,
-    /// Asks for a resumable lease. It counts only in the first LeaseRequest of a stream.
+    /// Says that the client follows C9 to C13 (C6). It counts only in the first LeaseRequest of a stream.
     #[prost(bool, tag = "4")]
     pub resumable: bool,
     /// Moves a lease to this stream (C11). It counts only in the first LeaseRequest of a stream. Send it with `resumable`
@@ -1938,7 +1938,7 @@ pub struct LeaseResponse {
     /// call until then. Ignore those of unknown calls.
     #[prost(message, repeated, tag = "3")]
     pub loans: ::prost::alloc::vec::Vec<Loan>,
-    /// The id of a resumable lease (C12): only in the first LeaseResponse of a stream, even if the renewal is refused. It
+    /// The id of the lease (C12): only in the first LeaseResponse of a stream, even if the renewal is refused. It
     /// is opaque, and a secret: do not log it.
     #[prost(bytes = "bytes", tag = "4")]
     pub lease_id: ::prost::bytes::Bytes,
@@ -1946,7 +1946,7 @@ pub struct LeaseResponse {
 /// Renewal grants, extends or refuses a lease.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Renewal {
-    /// The lease is valid for less than this many milliseconds after the heartbeat was sent (C2); at most 4,000. The node
+    /// The lease is valid for less than this many milliseconds after the heartbeat was sent (C2); at most 900. The node
     /// has allowed for clock drift. A renewal never shortens a lease. 0: refused, for example because the node has no read
     /// lease, no group lends, or an invalidation from before the previous Renewal is not acknowledged.
     #[prost(uint32, tag = "1")]

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_group::simulation::{Rule, switch_off};
+use groupcache_group::simulation::switch_off;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use turmoil::Sim;
@@ -138,9 +138,6 @@ impl Network for WireNetwork {
         let near = shared.plan.near.map(|_| Applications::new(shared, &dials));
         if let Some(NearMutation::Node(rule)) = shared.plan.near.and_then(|near| near.mutation) {
             switch_off(rule);
-        }
-        if shared.plan.seed.is_multiple_of(5) {
-            switch_off(Rule::ResumableLeases);
         }
         let shared = Arc::clone(shared);
         let links = Links::default();

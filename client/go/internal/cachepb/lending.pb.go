@@ -11,19 +11,17 @@
 //     answers. An invalidation is handled when no Get that starts from then on can return a copy that it covers.
 // C4. Acknowledge an invalidation only after handling it, but then at once: writes are waiting. Acknowledgements and
 //     heartbeats must not wait for calls, getters or batching delays.
-// C5. Store an answer only if it has a Loan, the lease is valid, and no invalidation with a sequence above
-//     Loan.sequence has been handled: it may have overtaken the answer. No invalidation may be handled between this
-//     check and the store. (A client that remembers invalidations may ignore those that do not cover the answer.)
-// C6. Unless the lease is resumable, its copies are never served again once it has expired. A renewal that is handled
-//     after the expiry starts without copies.
+// C5. Store an answer only if it has a Loan, and no invalidation with a sequence above Loan.sequence has been handled:
+//     it may have overtaken the answer. No invalidation may be handled between this check and the store. (A client
+//     that remembers invalidations may ignore those that do not cover the answer.)
+// C6. Set `resumable` in the first LeaseRequest of each stream. Otherwise it gets neither a lease nor loans.
 // C7. Stop serving the lease's copies for good before sending `release`.
 // C8. A Get must not share the answer to a call that was sent before that Get started, except through a stored copy.
 //
-// A lease is resumable if the node has sent a `lease_id`. It is shorter, so writes wait less for a client that has
-// died, and it outlasts both its expiry and its stream:
+// A lease is short, so that writes wait little for a client that has died. It outlasts both its expiry and its stream:
 //
-// C9.  Expiry only suspends the copies. Keep handling and acknowledging invalidations, and storing answers (C5 then
-//      needs no valid lease). The next renewal makes the copies valid again.
+// C9.  Expiry only suspends the copies. Keep handling and acknowledging invalidations, and storing answers. The
+//      next renewal makes the copies valid again.
 // C10. Send heartbeats only while the lease is in use: a Get has found one of its copies, or asked for a loan, in the
 //      last 3 s. A Get that finds a suspended copy goes to a node, and makes the heartbeats start again at once.
 // C11. To move the lease to a new stream, first treat it as expired, and stop handling the old stream's LeaseResponses
@@ -70,7 +68,7 @@ type LeaseRequest struct {
 	// Ends the lease for good (C7), so that no write waits for it. Send it before ending a stream whose lease will not be
 	// resumed, and let the node end its side before closing the connection. Ignore later renewals and loans.
 	Release bool `protobuf:"varint,3,opt,name=release,proto3" json:"release,omitempty"`
-	// Asks for a resumable lease. It counts only in the first LeaseRequest of a stream.
+	// Says that the client follows C9 to C13 (C6). It counts only in the first LeaseRequest of a stream.
 	Resumable bool `protobuf:"varint,4,opt,name=resumable,proto3" json:"resumable,omitempty"`
 	// Moves a lease to this stream (C11). It counts only in the first LeaseRequest of a stream. Send it with `resumable`
 	// and `heartbeat`, or with `release`.
@@ -214,7 +212,7 @@ type LeaseResponse struct {
 	// The loans for the answers in this message or, if an answer is large or queued, in a later one: keep each with its
 	// call until then. Ignore those of unknown calls.
 	Loans []*Loan `protobuf:"bytes,3,rep,name=loans,proto3" json:"loans,omitempty"`
-	// The id of a resumable lease (C12): only in the first LeaseResponse of a stream, even if the renewal is refused. It
+	// The id of the lease (C12): only in the first LeaseResponse of a stream, even if the renewal is refused. It
 	// is opaque, and a secret: do not log it.
 	LeaseId       []byte `protobuf:"bytes,4,opt,name=lease_id,json=leaseId,proto3" json:"lease_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -282,7 +280,7 @@ func (x *LeaseResponse) GetLeaseId() []byte {
 // Renewal grants, extends or refuses a lease.
 type Renewal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The lease is valid for less than this many milliseconds after the heartbeat was sent (C2); at most 4,000. The node
+	// The lease is valid for less than this many milliseconds after the heartbeat was sent (C2); at most 900. The node
 	// has allowed for clock drift. A renewal never shortens a lease. 0: refused, for example because the node has no read
 	// lease, no group lends, or an invalidation from before the previous Renewal is not acknowledged.
 	LeaseMs uint32 `protobuf:"varint,1,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`

@@ -54,7 +54,7 @@ type Copy struct {
 	// The sequence of the loan, and that of the last purge which is known not to cover it.
 	sequence uint64
 	checked  atomic.Uint64
-	term     *term
+	lease    *validity
 	purges   *tombstones
 }
 
@@ -68,12 +68,12 @@ func (c *Copy) Aged(now Instant) wire.Result {
 }
 
 func (c *Copy) isValid(key string, now Instant) bool {
-	return c.term.isValid(now) && c.isCurrent(key, now)
+	return c.lease.isValid(now) && c.isCurrent(key, now)
 }
 
 // isCurrent reports whether the copy has neither expired nor been invalidated.
 func (c *Copy) isCurrent(key string, now Instant) bool {
-	if !now.before(c.expires) || c.sequence < c.term.recalledBelow.Load() {
+	if !now.before(c.expires) || c.sequence < c.lease.recalledBelow.Load() {
 		return false
 	}
 	checked := c.checked.Load()
@@ -160,7 +160,7 @@ func (c *Cache) get(key string, now func() Instant) *Copy {
 	if !ok || !entry.Value.isValid(key, now()) || c.wasDeleted(key, entry.Value, deletions) {
 		return nil
 	}
-	entry.Value.term.markUsed()
+	entry.Value.lease.markUsed()
 	if entry.Value.sampleHit(c.Evictions() > 0) {
 		c.copies.GetIfPresent(key)
 	}
@@ -218,7 +218,7 @@ func (c *Cache) sweepIfDue(now Instant) {
 // sweep removes the copies that cannot be served. The eviction policy would prefer them to new keys, for their past hits.
 func (c *Cache) sweep(now Instant) {
 	for key, stored := range c.copies.All() {
-		if stored.term.until.Load().monotonic < now.monotonic-suspendedGrace || !stored.isCurrent(key, now) {
+		if stored.lease.until.Load().monotonic < now.monotonic-suspendedGrace || !stored.isCurrent(key, now) {
 			// This may drop a copy that has just replaced it, which only costs a miss.
 			c.copies.Invalidate(key)
 			c.full.Store(false)

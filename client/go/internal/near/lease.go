@@ -11,28 +11,28 @@ import (
 	"groupcache.example/client/go/internal/wire"
 )
 
-// The copies of a term end with it. It lasts until the first expiry (C6), or in a resumable lease until the release.
-type term struct {
+// validity is the part of a lease that each hit checks. An expiry only suspends the copies (C9).
+type validity struct {
 	until         atomic.Pointer[Instant]
 	recalledBelow atomic.Uint64
 	// Whether a Get has found one of its copies since the last heartbeat.
 	used atomic.Bool
 }
 
-func (t *term) isValid(now Instant) bool {
-	return t != nil && now.before(*t.until.Load())
+func (v *validity) isValid(now Instant) bool {
+	return v != nil && now.before(*v.until.Load())
 }
 
-func (t *term) markUsed() {
+func (v *validity) markUsed() {
 	// Writing each time would make the cores contend for the cache line.
-	if !t.used.Load() {
-		t.used.Store(true)
+	if !v.used.Load() {
+		v.used.Store(true)
 	}
 }
 
-func (t *term) expire() {
-	if t != nil {
-		t.until.Store(&past)
+func (v *validity) expire() {
+	if v != nil {
+		v.until.Store(&past)
 	}
 }
 
@@ -48,11 +48,9 @@ type borrowed struct {
 
 // Lease is safe for concurrent use. The zero value has not been granted yet.
 type Lease struct {
-	// Resumable means that an expiry only suspends the copies (C9). It must not change.
-	Resumable bool
-
-	mu            sync.Mutex
-	term          *term
+	mu sync.Mutex
+	// nil until the first renewal.
+	validity      *validity
 	groups        map[string]*borrowed
 	recalledBelow uint64
 	// The sequence of the last invalidation.
@@ -68,31 +66,22 @@ func (l *Lease) Renew(sent Instant, millis uint32, now Instant) {
 		return
 	}
 	until := sent.plusMillis(uint64(millis))
-	if l.term.isValid(now) && until.before(*l.term.until.Load()) {
+	if l.validity.isValid(now) && until.before(*l.validity.until.Load()) {
 		return
 	}
-	if !l.hasTerm(now) {
-		l.term.expire()
-		l.term = new(term)
+	if l.validity == nil {
+		l.validity = new(validity)
 	}
-	l.term.until.Store(&until)
-}
-
-// hasTerm requires l.mu.
-func (l *Lease) hasTerm(now Instant) bool {
-	if l.Resumable {
-		return l.term != nil && !l.released
-	}
-	return l.term.isValid(now)
+	l.validity.until.Store(&until)
 }
 
 // Suspend lets the lease expire now (C11).
 func (l *Lease) Suspend() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.term != nil {
+	if l.validity != nil {
 		// One clock in the past ends it for every Get. The other tells a sweep that this was recent.
-		l.term.until.Store(&Instant{monotonic: l.term.until.Load().monotonic, wall: past.wall})
+		l.validity.until.Store(&Instant{monotonic: l.validity.until.Load().monotonic, wall: past.wall})
 	}
 }
 
@@ -100,14 +89,14 @@ func (l *Lease) Suspend() {
 func (l *Lease) TakeUsed() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.term != nil && l.term.used.Swap(false)
+	return l.validity != nil && l.validity.used.Swap(false)
 }
 
 // Store keeps the answer to a call that was sent at an instant, if its loan still holds (C5).
 func (l *Lease) Store(cache *Cache, group, key string, result *wire.Result, loan *wire.Loan, sent, now Instant) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.hasTerm(now) || loan.Sequence < l.recalledBelow {
+	if l.validity == nil || l.released || loan.Sequence < l.recalledBelow {
 		return
 	}
 	b := l.group(group)
@@ -120,7 +109,7 @@ func (l *Lease) Store(cache *Cache, group, key string, result *wire.Result, loan
 		expires:  never,
 		tags:     loan.Tags,
 		sequence: loan.Sequence,
-		term:     l.term,
+		lease:    l.validity,
 		purges:   b.purges,
 	}
 	c.checked.Store(loan.Sequence)
@@ -136,8 +125,8 @@ func (l *Lease) Invalidate(invalidation *cachepb.Invalidation) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.recalledBelow = max(l.recalledBelow, invalidation.RecallBelow)
-	if l.term != nil {
-		l.term.recalledBelow.Store(l.recalledBelow)
+	if l.validity != nil {
+		l.validity.recalledBelow.Store(l.recalledBelow)
 	}
 	// A resumed lease gets invalidations again. They must not lower the sequences of the tombstones.
 	if l.released || invalidation.Group == "" || invalidation.Sequence < l.handled {
@@ -166,7 +155,7 @@ func (l *Lease) Release() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.released = true
-	l.term.expire()
+	l.validity.expire()
 	// The copies would keep their tombstones in memory until they are evicted.
 	for _, b := range l.groups {
 		b.purges.coverAll(math.MaxUint64)

@@ -79,18 +79,6 @@ func TestATTLCountsFromTheCall(t *testing.T) {
 	h.expect("k", false)
 }
 
-func TestALateRenewalRevivesNoCopy(t *testing.T) {
-	h := newHolder(t)
-	h.store("old", 0)
-	h.now = after(4000)
-	h.store("unleased", 0)
-	h.Renew(after(3000), 4000, h.now)
-	h.store("new", 0)
-	h.expect("old", false)
-	h.expect("unleased", false)
-	h.expect("new", true)
-}
-
 func TestAReleaseIsFinalAndSparesOtherStreams(t *testing.T) {
 	h := newHolder(t)
 	other := newHolder(t)
@@ -194,9 +182,8 @@ func TestAFullCacheBorrowsFewColdKeysButFollowsTheHotOnes(t *testing.T) {
 	}
 }
 
-func TestAResumableLeaseRevivesOnlyCopiesThatWereNotInvalidated(t *testing.T) {
+func TestARenewalRevivesOnlyCopiesThatWereNotInvalidated(t *testing.T) {
 	h := newHolder(t)
-	h.Resumable = true
 	h.store("kept", 0)
 	h.store("removed", 0)
 	h.now = after(4000)

@@ -13,7 +13,7 @@ import (
 	"groupcache.example/client/go/internal/wire"
 )
 
-// A resumable lease is renewed for this long after its last use (C10).
+// A lease is renewed for this long after its last use (C10).
 const leaseIdleTimeout = 3 * time.Second
 
 type leaseState uint8
@@ -32,7 +32,7 @@ const (
 // clientLease is the part of a lease that outlasts a stream.
 type clientLease struct {
 	copies *near.Lease
-	// Empty unless the lease is resumable.
+	// Empty until a node has named the lease.
 	id       []byte
 	resumes  uint64
 	lastUsed time.Time
@@ -67,7 +67,7 @@ func (l *streamLease) take(now time.Time, borrows bool) *cachepb.LeaseRequest {
 		return nil
 	}
 	request := &cachepb.LeaseRequest{Acknowledged: l.handled, Resumable: !l.requested}
-	if !l.requested && l.isResumable() {
+	if !l.requested && l.hasID() {
 		l.resumes++
 		request.Resume = &cachepb.Resume{LeaseId: l.id, Attempt: l.resumes}
 	}
@@ -96,7 +96,7 @@ func (l *streamLease) handle(response *wire.Lease) {
 	if !l.answered && !bytes.Equal(response.ID, l.id) {
 		// Another node, or one that has forgotten the lease (C12).
 		l.copies.Release()
-		l.copies = &near.Lease{Resumable: len(response.ID) > 0}
+		l.copies = new(near.Lease)
 		l.id = response.ID
 		l.resumes = 0
 	}
@@ -132,7 +132,7 @@ func (l *streamLease) renewIfUsed() {
 	if l.copies.TakeUsed() {
 		l.lastUsed = time.Now()
 	}
-	if l.isResumable() && time.Since(l.lastUsed) >= leaseIdleTimeout {
+	if time.Since(l.lastUsed) >= leaseIdleTimeout {
 		l.state = leaseIdle
 	} else {
 		l.sendHeartbeat()
@@ -155,7 +155,7 @@ func (l *streamLease) resume(previous *streamLease) {
 	defer previous.mu.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !previous.isResumable() || previous.state == releaseDue || l.requested {
+	if !previous.hasID() || previous.state == releaseDue || l.requested {
 		return
 	}
 	// The Resume may reach another node, which releases the lease. No copy may be served from then on.
@@ -185,7 +185,7 @@ func (l *streamLease) release() bool {
 	l.detach()
 	// Before the node is told (C7).
 	l.copies.Release()
-	if l.requested || l.isResumable() {
+	if l.requested || l.hasID() {
 		l.state = releaseDue
 	}
 	return l.state == releaseDue
@@ -199,11 +199,7 @@ func (l *streamLease) detach() {
 	}
 	l.stopTimer()
 	l.state = leaseDetached
-	if l.isResumable() {
-		l.copies.Suspend()
-	} else {
-		l.copies.Release()
-	}
+	l.copies.Suspend()
 }
 
 func (l *streamLease) sendHeartbeat() {
@@ -218,7 +214,7 @@ func (l *streamLease) stopTimer() {
 	}
 }
 
-func (l *streamLease) isResumable() bool {
+func (l *streamLease) hasID() bool {
 	return len(l.id) > 0
 }
 

@@ -1,4 +1,4 @@
-// Tests of the rules for resumable leases.
+// Tests of the rules for leases.
 
 package transport
 

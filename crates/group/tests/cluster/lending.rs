@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use groupcache_group::group::{NearCache, QuorumLoss, RemoveError, Settings};
 use groupcache_group::leases::predecessor;
-use groupcache_group::lending::{Copies, MAX_LEASE};
+use groupcache_group::lending::{Copies, MAX_LEASE, RESUMABLE_LEASE};
 use groupcache_group::peer::{
     Answer, Call, ClientCopies, Process, PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget,
     RemoveId, Request,
@@ -92,7 +92,7 @@ async fn n4_a_frozen_client_delays_a_write_once_and_no_node_is_fenced() {
     for (write, at) in Write::all() {
         let (cluster, mut client, key) = start().await;
         client.freeze();
-        assert!(write.run(&cluster, at, &key).await <= MAX_LEASE + BRIEF);
+        assert!(write.run(&cluster, at, &key).await <= RESUMABLE_LEASE + BRIEF);
         assert!(!client.serves(&key), "{write:?} at {at}");
         if matches!(write, Write::Set) {
             assert_eq!(client.get(&key).await.entry.value(), Some(&b"set"[..]), "the value was not late");
@@ -112,7 +112,7 @@ async fn n4_writes_that_wait_for_a_frozen_client_do_not_delay_other_keys() {
     // More than a node coordinates at a time.
     let waiting = join_all((0..1100).map(|_| Write::Set.run(&cluster, OWNER, &held)));
     let other = async {
-        sleep(WINDOW).await;
+        sleep(RESUMABLE_LEASE / 2).await;
         for at in [0, OWNER] {
             assert!(Write::Remove.run(&cluster, at, &key("other")).await < BRIEF);
         }
@@ -141,7 +141,7 @@ async fn n4_a_write_ends_soon_after_a_slow_client_acknowledges_or_releases() {
 async fn n3_a_remove_that_follows_a_failed_one_waits_for_the_same_client() {
     let (cluster, mut client, key) = start().await;
     client.freeze();
-    let first = cluster.group(0).remove(vec![key.clone()], None, Instant::now() + WINDOW).await;
+    let first = cluster.group(0).remove(vec![key.clone()], None, Instant::now() + RESUMABLE_LEASE / 2).await;
     let Err(RemoveError::Partial(failures)) = first else { panic!("{first:?}") };
     assert!(failures[0].node == "n1" && failures[0].reason.contains("near cache"), "{failures:?}");
     Write::Remove.run(&cluster, 2, &key).await;
@@ -151,11 +151,12 @@ async fn n3_a_remove_that_follows_a_failed_one_waits_for_the_same_client() {
 #[tokio::test(start_paused = true)]
 async fn n3_a_closed_stream_and_an_eviction_forget_no_holder() {
     let (cluster, client, key) = start().await;
-    let lease_end = client.stream.lock().lease_end;
-    drop(client);
     cluster.change_settings(OWNER, |settings| settings.max_bytes = 0);
     sleep(WINDOW * 2).await;
     assert_eq!(cluster.group(OWNER).sizes().main_entries, 0);
+    let lease_end = client.stream.lock().lease_end;
+    assert!(client.serves(&key));
+    drop(client);
     Write::Remove.run(&cluster, 0, &key).await;
     assert!(Instant::now() >= lease_end);
 }
@@ -282,21 +283,10 @@ async fn n5_fencing_a_node_covers_its_clients() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn n6_a_new_lease_starts_with_a_recall() {
-    let (_cluster, mut client, key) = start().await;
-    let loan = client.borrow(&key).await.unwrap();
-    client.freeze();
-    sleep(MAX_LEASE).await;
-    client.resume();
-    eventually(|| client.has_lease()).await;
-    assert!(matches!(client.stream.lock().received[0].copies, Copies::Below(end) if end > loan.sequence));
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_client_that_never_acknowledges_loses_its_lease() {
     let (cluster, client, key) = start().await;
     client.stream.lock().acknowledges = false;
-    assert!(Write::Remove.run(&cluster, 0, &key).await <= MAX_LEASE + BRIEF);
+    assert!(Write::Remove.run(&cluster, 0, &key).await <= RESUMABLE_LEASE + BRIEF);
     sleep(MAX_LEASE).await;
     assert!(!client.has_lease());
     assert_eq!(Write::Flush.run(&cluster, 0, &key).await, Duration::ZERO);
@@ -455,7 +445,7 @@ async fn n4_a_remove_does_not_wait_for_the_holders_of_other_keys_in_its_batch() 
 async fn n10_an_idle_client_keeps_its_copies_unless_its_node_may_have_missed_a_remove() {
     for is_fenced in [false, true] {
         let (cluster, _client, key) = start().await;
-        let mut idle = Client::connect_resumable(&cluster.nodes[OWNER]).await;
+        let mut idle = Client::connect(&cluster.nodes[OWNER]).await;
         idle.borrow(&key).await.unwrap();
         idle.freeze();
         if is_fenced {

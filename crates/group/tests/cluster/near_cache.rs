@@ -29,24 +29,14 @@ pub(crate) struct Stream {
     /// All invalidations so far.
     pub(crate) received: Vec<Invalidation>,
     pub(crate) acknowledges: bool,
-    is_resumable: bool,
     copies: HashMap<Key, (Loan, Answer)>,
 }
 
 impl Client {
     /// Returns when it has a lease.
     pub(crate) async fn connect(node: &Arc<Groups>) -> Self {
-        Self::start(node, Borrower::new(node.lender().clone()), false).await
-    }
-
-    pub(crate) async fn connect_resumable(node: &Arc<Groups>) -> Self {
-        Self::start(node, Borrower::resumable(node.lender().clone(), LeaseSecret(rand::random())), true).await
-    }
-
-    async fn start(node: &Arc<Groups>, borrower: Borrower, is_resumable: bool) -> Self {
         let stream = Stream {
-            borrower,
-            is_resumable,
+            borrower: Borrower::new(node.lender().clone(), LeaseSecret(rand::random())),
             lease_end: Instant::now(),
             received: Vec::new(),
             acknowledges: true,
@@ -117,9 +107,6 @@ async fn run(stream: Arc<Mutex<Stream>>) {
             stream.received.push(invalidation);
         }
         if let Some(renewal) = notices.renewal {
-            if stream.lease_end <= Instant::now() && !stream.is_resumable {
-                stream.copies.clear();
-            }
             stream.lease_end = stream.lease_end.max(sent + renewal.lease);
             next_heartbeat = sent + renewal.next_heartbeat;
         }

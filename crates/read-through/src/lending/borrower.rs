@@ -37,16 +37,10 @@ pub struct Borrower {
 }
 
 impl Borrower {
-    /// A stream whose lease is not resumable. Its first heartbeat makes that valid.
+    /// A stream with a new lease. Its first heartbeat makes that valid.
     #[must_use]
-    pub fn new(lender: Arc<Lender>) -> Self {
-        Self::of(lender.add_holder(None), 0, lender)
-    }
-
-    /// A stream with a new resumable lease.
-    #[must_use]
-    pub fn resumable(lender: Arc<Lender>, secret: LeaseSecret) -> Self {
-        Self::of(lender.add_holder(Some(secret)), 0, lender)
+    pub fn new(lender: Arc<Lender>, secret: LeaseSecret) -> Self {
+        Self::of(lender.add_holder(secret), 0, lender)
     }
 
     /// A stream that takes over a lease (N11); `None` if it cannot. A lease with copies of a group that `is_forbidden`
@@ -87,9 +81,8 @@ impl Borrower {
         } else {
             self.lender.renew(&self.holder, self.attempt, rights)
         };
-        // A short lease needs more of its time for a late heartbeat. A long one is also renewed while it is not used.
-        let interval = if self.holder.is_resumable() { length / 3 } else { length / 2 };
-        let next_heartbeat = if length.is_zero() { self.retry } else { interval.max(MIN_RETRY) };
+        // Most of the lease is left for a late heartbeat.
+        let next_heartbeat = if length.is_zero() { self.retry } else { (length / 3).max(MIN_RETRY) };
         self.retry = if length.is_zero() { (self.retry * 2).min(MAX_RETRY) } else { MIN_RETRY };
         self.renewal = Some(Renewal { lease: length - length / DRIFT_SHARE, next_heartbeat });
     }
@@ -132,14 +125,10 @@ impl Borrower {
         tags: impl Iterator<Item = &'a str>,
         check: impl FnOnce(u64, Instant) -> Option<Loan>,
     ) -> Option<Loan> {
-        let clock = self.lender.leases.clock();
-        if !self.holder.is_resumable() && self.holder.lease_end() <= clock.now() {
-            return None;
-        }
         let sequence = self.lender.record(&self.holder, self.attempt, group, key, tags)?;
         // The clock is read after the sequence. So if the node's own lease expires, either the check sees that, or the
         // invalidation of all copies covers this one (N10).
-        check(sequence, clock.now()).inspect(|_| self.lender.count_loan())
+        check(sequence, self.lender.leases.clock().now()).inspect(|_| self.lender.count_loan())
     }
 }
 

@@ -19,8 +19,7 @@ pub(super) struct Holder {
     pub(super) id: HolderId,
     /// Records whose last loan is below this belong to an earlier holder with the same id.
     pub(super) first_sequence: u64,
-    /// Set if the lease is resumable.
-    pub(super) secret: Option<LeaseSecret>,
+    pub(super) secret: LeaseSecret,
     /// Notified after an acknowledgement, and when the lease is ended.
     pub(super) progress: Notify,
     budget: Arc<Budget>,
@@ -65,7 +64,7 @@ impl Holder {
     pub(super) fn new(
         id: HolderId,
         first_sequence: u64,
-        secret: Option<LeaseSecret>,
+        secret: LeaseSecret,
         now: Instant,
         budget: Arc<Budget>,
     ) -> Self {
@@ -81,10 +80,6 @@ impl Holder {
             acknowledged: 0,
         };
         Holder { id, first_sequence, secret, progress: Notify::new(), budget, state: Mutex::new(state) }
-    }
-
-    pub(super) fn is_resumable(&self) -> bool {
-        self.secret.is_some()
     }
 
     pub(super) fn lease_end(&self) -> Instant {

@@ -165,7 +165,7 @@ impl Lender {
         self.is_predecessor_ruled_out.store(true, Ordering::Release);
     }
 
-    pub(super) fn add_holder(&self, secret: Option<LeaseSecret>) -> Arc<Holder> {
+    pub(super) fn add_holder(&self, secret: LeaseSecret) -> Arc<Holder> {
         let mut table = self.table();
         table.add_holder(secret, self.sequence.load(Ordering::SeqCst))
     }
@@ -177,8 +177,8 @@ impl Lender {
     /// Extends a lease. Returns its length, which ends within this node's own lease (N5).
     pub(super) fn renew(&self, holder: &Holder, attempt: u64, rights: Rights) -> Duration {
         let mut table = self.table();
-        let own = if is_off(Rule::NestedLease) { MAX_LEASE } else { self.leases.remaining(table.now) };
-        let length = own.min(if holder.is_resumable() { RESUMABLE_LEASE } else { MAX_LEASE });
+        let own = self.leases.remaining(table.now);
+        let length = if is_off(Rule::NestedLease) { MAX_LEASE } else { own.min(RESUMABLE_LEASE) };
         let has_expired = holder.lease_end() <= table.now;
         if length.is_zero()
             || !self.lends()
@@ -189,9 +189,8 @@ impl Lender {
         }
         if has_expired {
             table.stats.timeouts += u64::from(holder.take_timeout());
-            // Purges skip an expired lease that is not resumable, and an old loan may still be on its way (N6).
-            let keeps_copies = holder.is_resumable() && rights == Rights::Kept;
-            if !keeps_copies && holder.has_borrowed() && !is_off(Rule::RecallAfterExpiry) {
+            // The client continues without any copies, so that it can still borrow from its other groups.
+            if rights == Rights::Lost {
                 holder.leave_groups();
                 holder.send(Invalidation::of_everything(self.next_sequence()), table.now);
                 table.stats.invalidations += 1;

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use groupcache_cluster::peer::PurgeTarget;
 
-/// The longest lease. It is not a setting, so that a process knows it for its predecessor without any configuration.
+/// The longest lease that a node of 0.8 grants, and so what a process assumes for its predecessor (N8).
 pub const MAX_LEASE: Duration = Duration::from_secs(4);
 
-/// The length of a resumable lease, which is what a dead client can cost a write. Its expiry costs no copies.
+/// The length of a lease, which is what a dead client can cost a write. Its expiry costs no copies.
 pub const RESUMABLE_LEASE: Duration = Duration::from_millis(900);
 
 /// The memory of a key, tag or prefix in an invalidation, beside its bytes.

@@ -51,7 +51,7 @@ pub(super) struct HolderTable {
     next_sweep: Instant,
     budget: Arc<Budget>,
     pub(super) holders: BTreeMap<HolderId, Arc<Holder>>,
-    resumable: BTreeMap<LeaseSecret, Arc<Holder>>,
+    by_secret: BTreeMap<LeaseSecret, Arc<Holder>>,
     free_ids: BTreeSet<HolderId>,
     pub(super) recall: Option<Recall>,
     pub(super) tracked: TrackedRemoves,
@@ -80,7 +80,7 @@ impl HolderTable {
             next_sweep: now,
             budget,
             holders: BTreeMap::new(),
-            resumable: BTreeMap::new(),
+            by_secret: BTreeMap::new(),
             free_ids: BTreeSet::new(),
             recall: None,
             tracked: TrackedRemoves::default(),
@@ -108,25 +108,23 @@ impl HolderTable {
         }
         detached.sort_by_key(|(age, _)| *age);
         for (rank, (age, holder)) in detached.into_iter().enumerate() {
-            if !holder.is_resumable() || age >= RESUME_TIME || rank >= self.budget.max_detached() {
+            if age >= RESUME_TIME || rank >= self.budget.max_detached() {
                 self.end_lease(&holder);
             }
         }
     }
 
-    pub(super) fn add_holder(&mut self, secret: Option<LeaseSecret>, first_sequence: u64) -> Arc<Holder> {
+    pub(super) fn add_holder(&mut self, secret: LeaseSecret, first_sequence: u64) -> Arc<Holder> {
         let id = self.free_ids.pop_first().unwrap_or(self.holders.len() as HolderId);
         let holder = Arc::new(Holder::new(id, first_sequence, secret, self.now, self.budget.clone()));
         self.holders.insert(id, holder.clone());
-        if let Some(secret) = secret {
-            self.resumable.insert(secret, holder.clone());
-        }
+        self.by_secret.insert(secret, holder.clone());
         holder
     }
 
     /// Takes a lease from its stream; `None` if it is unknown, or the request is outdated.
     pub(super) fn resume(&self, request: Resume) -> Option<Arc<Holder>> {
-        let holder = self.resumable.get(&request.secret)?;
+        let holder = self.by_secret.get(&request.secret)?;
         holder.resume(request.attempt).then(|| holder.clone())
     }
 
@@ -197,7 +195,7 @@ impl HolderTable {
     }
 
     /// Sends an invalidation to a holder. If its lease has expired, nobody waits for it: its next renewal follows this
-    /// invalidation (N10), or a recall of everything (N6).
+    /// invalidation (N6, N10).
     pub(super) fn send(
         &mut self,
         holder: &Arc<Holder>,
@@ -207,7 +205,7 @@ impl HolderTable {
     ) {
         if self.now < holder.lease_end() {
             pending.add(holder, invalidation.sequence, keys);
-        } else if !holder.is_resumable() || is_off(Rule::InvalidateExpired) {
+        } else if is_off(Rule::InvalidateExpired) {
             return;
         }
         self.stats.invalidations += 1;
@@ -220,9 +218,7 @@ impl HolderTable {
     pub(super) fn end_lease(&mut self, holder: &Holder) {
         self.holders.remove(&holder.id);
         self.free_ids.insert(holder.id);
-        if let Some(secret) = &holder.secret {
-            self.resumable.remove(secret);
-        }
+        self.by_secret.remove(&holder.secret);
         holder.end(self.now);
     }
 }

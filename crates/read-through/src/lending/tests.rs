@@ -21,11 +21,11 @@ use crate::lending::lender::Lender;
 use crate::lending::messages::{Copies, Loan, Notices};
 use crate::lending::pending::PendingHolders;
 
-/// `MAX_LEASE` in milliseconds.
-const LEASE: u64 = 4_000;
-
 /// `RESUMABLE_LEASE` in milliseconds.
-const SHORT_LEASE: u64 = 900;
+const LEASE: u64 = 900;
+
+/// `MAX_LEASE` in milliseconds.
+const PREDECESSOR_LEASE: u64 = 4_000;
 
 const SECRET: LeaseSecret = LeaseSecret([7; 16]);
 
@@ -37,9 +37,9 @@ enum Step {
     BorrowWithTag(&'static str),
     /// It borrows more tags than the directory records.
     FillTags,
-    /// It starts again, with a resumable lease.
-    Resumable,
-    /// It moves that lease to a new stream, with this attempt. The old one stays open.
+    /// It starts again, with a new lease.
+    Restart,
+    /// It moves its first lease to a new stream, with this attempt. The old one stays open.
     Resume(u64),
     /// Another node has received this attempt.
     ResumeElsewhere(u64),
@@ -49,6 +49,8 @@ enum Step {
     FillDirectory,
     /// It sends a heartbeat, and receives the answer.
     Heartbeat,
+    /// The same after its token has lost all groups.
+    ForbiddenHeartbeat,
     Receive,
     /// It acknowledges all that it has received, and claims more.
     Acknowledge,
@@ -80,7 +82,7 @@ impl World {
     fn with_leases(leases: Arc<Leases>) -> Self {
         let lender = Lender::new(leases);
         World {
-            client: Some(Borrower::new(lender.clone())),
+            client: Some(Borrower::new(lender.clone(), SECRET)),
             lender,
             other_stream: None,
             told: Vec::new(),
@@ -110,8 +112,8 @@ impl World {
                     self.lender.set_budget(4 << 10);
                     (0..100).for_each(|n| self.borrow("g", "tagged", Some(&n.to_string())));
                 }
-                Resumable => {
-                    self.client = Some(Borrower::resumable(self.lender.clone(), SECRET));
+                Restart => {
+                    self.client = Some(Borrower::new(self.lender.clone(), LeaseSecret([8; 16])));
                     self.client().heartbeat(|_| false);
                     self.receive();
                     self.told.clear();
@@ -136,8 +138,8 @@ impl World {
                     self.lender.set_budget(1 << 10);
                     (0..100).for_each(|n| self.borrow("g", &format!("filler-{n}"), None));
                 }
-                Heartbeat => {
-                    self.client().heartbeat(|_| false);
+                Heartbeat | ForbiddenHeartbeat => {
+                    self.client().heartbeat(|_| matches!(step, ForbiddenHeartbeat));
                     self.receive();
                 }
                 Receive => self.receive(),
@@ -265,9 +267,9 @@ async fn n4_a_purge_waits_for_the_acknowledgement_or_the_lease_that_the_holder_h
         (&[Borrow("a"), Purge("b")], 0),
         (&[Borrow("a"), Purge("a")], LEASE),
         (&[Borrow("a"), Flush], LEASE),
-        (&[Borrow("a"), Wait(1_000), Purge("a")], LEASE - 1_000),
-        (&[Borrow("a"), Wait(1_000), Heartbeat, Purge("a")], LEASE),
-        (&[Borrow("a"), Purge("a"), Wait(1_000), Heartbeat], LEASE - 1_000),
+        (&[Borrow("a"), Wait(300), Purge("a")], LEASE - 300),
+        (&[Borrow("a"), Wait(300), Heartbeat, Purge("a")], LEASE),
+        (&[Borrow("a"), Purge("a"), Wait(300), Heartbeat], LEASE - 300),
         (&[Borrow("a"), Purge("a"), Receive, Acknowledge], 0),
         // It cannot acknowledge what it has not received.
         (&[Borrow("a"), Purge("a"), Acknowledge], LEASE),
@@ -292,7 +294,7 @@ fn leases_with_renewal(length: Duration) -> Arc<Leases> {
 #[tokio::test(start_paused = true)]
 async fn n5_the_lease_of_a_client_ends_before_that_of_its_node() {
     // What is left of the node's lease, and what the client is told: 1/64 less, for the drift of its clock.
-    for (own, granted) in [(9_000, 3_937), (LEASE, 3_937), (640, 630), (0, 0)] {
+    for (own, granted) in [(9_000, 885), (LEASE, 885), (640, 630), (0, 0)] {
         let leases = leases_with_renewal(Duration::from_secs(10));
         advance(leases.remaining(Instant::now()) - Duration::from_millis(own)).await;
         let mut world = World::with_leases(leases);
@@ -303,15 +305,22 @@ async fn n5_the_lease_of_a_client_ends_before_that_of_its_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn n6_a_renewal_follows_all_invalidations_or_a_recall() {
+async fn n6_a_renewal_follows_all_invalidations() {
     check_told(&[
         (&[Borrow("a"), Purge("a"), Heartbeat], &["a", "renewed"]),
-        (&[Borrow("a"), Wait(LEASE - 1), Heartbeat], &["renewed"]),
-        (&[Borrow("a"), Wait(LEASE), Heartbeat], &["recall", "renewed"]),
-        (&[Borrow("a"), Wait(LEASE), Purge("a"), Heartbeat], &["recall", "renewed"]),
         (&[Borrow("a"), Purge("a"), Heartbeat, Heartbeat], &["a", "renewed", "refused"]),
         (&[Borrow("a"), Purge("a"), Heartbeat, Acknowledge, Heartbeat], &["a", "renewed", "renewed"]),
         (&[Release, Heartbeat], &["refused"]),
+    ])
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_has_lost_a_group_gets_its_next_lease_without_copies() {
+    check_told(&[
+        (&[Borrow("a"), Wait(LEASE - 1), ForbiddenHeartbeat], &["refused"]),
+        (&[Borrow("a"), Wait(LEASE), ForbiddenHeartbeat], &["recall", "renewed"]),
+        (&[ForbiddenHeartbeat], &["renewed"]),
     ])
     .await;
 }
@@ -325,7 +334,7 @@ async fn n7_a_node_that_stops_recalls_all_copies_and_waits_for_their_holders() {
         (&[Borrow("a")], &[Wait(100), Receive, Acknowledge], 100, &["recall"]),
         (&[Borrow("a")], &[Wait(100), Release], 100, &[]),
         (&[Borrow("a")], &[Wait(100), Heartbeat], LEASE, &["recall", "refused"]),
-        (&[Borrow("a"), Wait(1_000), Close], &[], LEASE - 1_000, &[]),
+        (&[Borrow("a"), Wait(300), Close], &[], LEASE - 300, &[]),
         // It is too late for a loan, so the purge finds no holder.
         (&[], &[Borrow("a"), Purge("a"), Receive], 0, &[]),
     ];
@@ -342,9 +351,12 @@ async fn n7_a_node_that_stops_recalls_all_copies_and_waits_for_their_holders() {
 #[tokio::test(start_paused = true)]
 async fn n8_a_new_process_waits_for_the_clients_of_its_predecessor() {
     // Whether the group lends, the age of the process, and how long a purge waits.
-    for (lends, uptime, millis) in
-        [(true, 0, LEASE), (true, 1_000, LEASE - 1_000), (true, LEASE, 0), (false, 0, 0)]
-    {
+    for (lends, uptime, millis) in [
+        (true, 0, PREDECESSOR_LEASE),
+        (true, 1_500, PREDECESSOR_LEASE - 1_500),
+        (true, PREDECESSOR_LEASE, 0),
+        (false, 0, 0),
+    ] {
         let near_cache = if lends { NearCache::Leased } else { NearCache::Unleased };
         let loans = GroupLoans::new(&Settings { near_cache, ..Settings::new("g", 1) });
         loans.set_lender(Lender::new(Leases::new(Clock::runtime())));
@@ -368,17 +380,17 @@ async fn n2_the_purge_of_a_tag_waits_only_for_its_holders() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn n10_an_expired_resumable_lease_delays_nothing_and_misses_nothing() {
+async fn n10_an_expired_lease_delays_nothing_and_misses_nothing() {
     check_waits(&[
-        (&[Resumable, Borrow("a"), Close, Purge("a")], SHORT_LEASE),
-        (&[Resumable, Borrow("a"), Wait(SHORT_LEASE), Purge("a")], 0),
-        (&[Resumable, Borrow("a"), Wait(60_000), Heartbeat, Purge("a")], SHORT_LEASE),
+        (&[Borrow("a"), Close, Purge("a")], LEASE),
+        (&[Borrow("a"), Wait(LEASE), Purge("a")], 0),
+        (&[Borrow("a"), Wait(60_000), Heartbeat, Purge("a")], LEASE),
     ])
     .await;
     check_told(&[
-        (&[Resumable, Borrow("a"), Wait(60_000), Heartbeat], &["renewed"]),
-        (&[Resumable, Borrow("a"), Wait(60_000), Purge("a"), Heartbeat], &["a", "renewed"]),
-        (&[Resumable, Wait(60_000), Borrow("a"), Flush, Heartbeat], &["flush", "renewed"]),
+        (&[Borrow("a"), Wait(60_000), Heartbeat], &["renewed"]),
+        (&[Borrow("a"), Wait(60_000), Purge("a"), Heartbeat], &["a", "renewed"]),
+        (&[Wait(60_000), Borrow("a"), Flush, Heartbeat], &["flush", "renewed"]),
     ])
     .await;
 }
@@ -386,29 +398,26 @@ async fn n10_an_expired_resumable_lease_delays_nothing_and_misses_nothing() {
 #[tokio::test(start_paused = true)]
 async fn n11_a_resumed_lease_starts_with_all_that_is_unacknowledged() {
     check_told(&[
-        (&[Resumable, Borrow("a"), Close, Wait(20_000), Resume(1), Heartbeat], &["renewed"]),
-        (&[Resumable, Borrow("a"), Close, Wait(31_000), Resume(1)], &["not resumed"]),
+        (&[Borrow("a"), Close, Wait(20_000), Resume(1), Heartbeat], &["renewed"]),
+        (&[Borrow("a"), Close, Wait(31_000), Resume(1)], &["not resumed"]),
         (
-            &[Resumable, Borrow("a"), Purge("a"), Receive, Close, Flush, Resume(1), Heartbeat],
+            &[Borrow("a"), Purge("a"), Receive, Close, Flush, Resume(1), Heartbeat],
             &["a", "a", "flush", "renewed"],
         ),
-        (
-            &[Resumable, Borrow("a"), Purge("a"), Receive, Acknowledge, Resume(1), Heartbeat],
-            &["a", "renewed"],
-        ),
-        (&[Resumable, Borrow("a"), Resume(1), Purge("a"), SwitchStream, Heartbeat], &["refused"]),
+        (&[Borrow("a"), Purge("a"), Receive, Acknowledge, Resume(1), Heartbeat], &["a", "renewed"]),
+        (&[Borrow("a"), Resume(1), Purge("a"), SwitchStream, Heartbeat], &["refused"]),
     ])
     .await;
     check_waits(&[
-        (&[Resumable, Borrow("a"), Close, Purge("a"), Resume(1), Receive, Acknowledge], 0),
-        (&[Resumable, Borrow("a"), Resume(1), SwitchStream, Release, Close, Purge("a")], SHORT_LEASE),
+        (&[Borrow("a"), Close, Purge("a"), Resume(1), Receive, Acknowledge], 0),
+        (&[Borrow("a"), Resume(1), SwitchStream, Release, Close, Purge("a")], LEASE),
     ])
     .await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn n11_a_recall_replaces_lost_invalidations_that_were_too_many_to_keep() {
-    let mut world = World::after(&[Resumable, Borrow("a")]).await;
+    let mut world = World::after(&[Borrow("a")]).await;
     world.lender.set_budget(8 << 10);
     world.run(&[Purge("a"), Receive].repeat(100)).await;
     assert_eq!(std::mem::take(&mut world.told), ["a"; 100]);
@@ -418,7 +427,7 @@ async fn n11_a_recall_replaces_lost_invalidations_that_were_too_many_to_keep() {
 
 #[tokio::test(start_paused = true)]
 async fn n11_a_stream_with_fewer_rights_releases_the_lease() {
-    let mut world = World::after(&[Resumable, Borrow("a"), Purge("a")]).await;
+    let mut world = World::after(&[Borrow("a"), Purge("a")]).await;
     let request = peer::Resume { secret: SECRET, attempt: 1 };
     assert!(Borrower::resume(world.lender.clone(), request, |group| group == "g").is_none());
     assert!(world.last_purge.remaining(Instant::now()).is_zero());
@@ -427,20 +436,20 @@ async fn n11_a_stream_with_fewer_rights_releases_the_lease() {
 #[tokio::test(start_paused = true)]
 async fn n12_an_attempt_at_another_node_releases_the_lease_unless_it_is_late() {
     check_waits(&[
-        (&[Resumable, Borrow("a"), Purge("a"), ResumeElsewhere(1)], 0),
-        (&[Resumable, Borrow("a"), Resume(2), ResumeElsewhere(1), Purge("a")], SHORT_LEASE),
+        (&[Borrow("a"), Purge("a"), ResumeElsewhere(1)], 0),
+        (&[Borrow("a"), Resume(2), ResumeElsewhere(1), Purge("a")], LEASE),
     ])
     .await;
     check_told(&[
-        (&[Resumable, Borrow("a"), ResumeElsewhere(1), Resume(2)], &["not resumed"]),
-        (&[Resumable, Borrow("a"), Resume(2), Resume(1), Heartbeat], &["not resumed", "renewed"]),
+        (&[Borrow("a"), ResumeElsewhere(1), Resume(2)], &["not resumed"]),
+        (&[Borrow("a"), Resume(2), Resume(1), Heartbeat], &["not resumed", "renewed"]),
     ])
     .await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_new_holder_does_not_inherit_the_records_of_its_id() {
-    check_waits(&[(&[Borrow("a"), Release, Resumable, Borrow("b"), Purge("a")], 0)]).await;
+    check_waits(&[(&[Borrow("a"), Release, Restart, Borrow("b"), Purge("a")], 0)]).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -450,8 +459,7 @@ async fn a_hundred_clients_keep_the_same_ten_thousand_keys_in_two_mebibytes() {
     world.lender.set_budget(2 << 20);
     let keys: Vec<String> = (0..10_000).map(|n| n.to_string()).collect();
     for _ in 0..100 {
-        world.client = Some(Borrower::new(world.lender.clone()));
-        world.run(&[Heartbeat]).await;
+        world.run(&[Restart]).await;
         for key in &keys {
             world.borrow("g", key, None);
         }

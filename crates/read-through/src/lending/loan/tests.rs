@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Waker};
 use groupcache_cluster::answer::Origin;
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::loader::{FnLoader, Loaded};
-use groupcache_cluster::peer::{NoPeers, PurgeTarget};
+use groupcache_cluster::peer::{LeaseSecret, NoPeers, PurgeTarget};
 use groupcache_cluster::settings::Settings;
 use groupcache_cluster::view::View;
 use groupcache_memory::account::MemoryAccount;
@@ -75,7 +75,8 @@ impl World {
         let lender = Lender::new(cache.leases.clone());
         cache.loans.set_lender(lender.clone());
         let key = Key::new("k", 1).unwrap();
-        let mut world = World { cache, client: Borrower::new(lender), key, answer: None, set_generation: 0 };
+        let client = Borrower::new(lender, LeaseSecret([7; 16]));
+        let mut world = World { cache, client, key, answer: None, set_generation: 0 };
         for step in steps {
             world.take(*step).await;
         }

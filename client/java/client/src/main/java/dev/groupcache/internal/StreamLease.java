@@ -11,7 +11,7 @@ import groupcache.v1.Lending.Renewal;
 import groupcache.v1.Lending.Resume;
 import java.util.concurrent.Future;
 
-/** C1 to C13 are the rules in lending.proto. Only resumable leases are used. */
+/** C1 to C13 are the rules in lending.proto. */
 final class StreamLease {
     // A lease is renewed for this long after its last use (C10).
     private static final long IDLE_TIMEOUT = Loop.millis(3000);

@@ -1,4 +1,4 @@
-// A resumable lease from one node, and the effect of its invalidations.
+// A lease from one node, and the effect of its invalidations.
 package dev.groupcache.internal.near;
 
 import com.google.protobuf.ByteString;
