@@ -285,7 +285,7 @@ impl Client {
             group: group.clone(),
             key: key.clone(),
             fill_token_wanted: true,
-            only_if_cached: false,
+            ..Default::default()
         };
         let call = |mut client: Service, request| async move { client.get(request).await };
         let request = &request;
