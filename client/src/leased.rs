@@ -17,10 +17,12 @@ use tokio::sync::Notify;
 
 use crate::answer::Lookup;
 use crate::clock::Clock;
+use crate::leased::hits::{CopyHits, Hits};
 use crate::leased::invalidations::Invalidations;
 use crate::near::{entry_name, entry_weight, large_entry_bytes};
 use crate::stats::Counter;
 
+mod hits;
 mod invalidations;
 
 /// The approximate size of a tag without its text, in bytes.
@@ -64,6 +66,7 @@ struct LeasedCopy {
     sequence: u64,
     /// No tombstone up to this sequence covers it.
     checked: AtomicU64,
+    hits: CopyHits,
 }
 
 #[derive(Default)]
@@ -80,6 +83,7 @@ struct LeaseState {
     /// Set by Gets, and cleared by the stream (C10).
     is_used: AtomicBool,
     invalidations: Invalidations,
+    hits: Hits,
 }
 
 /// A stream's handle to the lease at one address. It has no effect once the lease has moved to another stream (C11).
@@ -142,6 +146,7 @@ impl LeasedCache {
             return None;
         }
         self.hits.add(1);
+        copy.hits.add(key, now);
         Some(copy.lookup.clone().aged(now.saturating_sub(copy.requested_at)))
     }
 
@@ -262,6 +267,11 @@ impl Lease {
         self.state.read().is_used.swap(false, Ordering::Relaxed)
     }
 
+    /// The hits that the node has not heard of yet.
+    pub(crate) fn take_hits(&self) -> Vec<wire::NearHits> {
+        self.state.read().hits.take()
+    }
+
     /// `None` if this stream no longer carries the lease.
     fn lock(&self) -> Option<RwLockWriteGuard<'_, LeaseState>> {
         Some(self.state.write()).filter(|state| state.stream == self.stream)
@@ -301,6 +311,7 @@ impl Lease {
             term: state.term,
             sequence: loan.sequence,
             checked: AtomicU64::new(loan.sequence),
+            hits: state.hits.of_new_copy(group),
         };
         if state.stream != self.stream
             || state.invalidations.has_key_after(loan.sequence, group, key)

@@ -189,9 +189,9 @@ impl Inspector {
         let compression = self.compression.of(&settings.name);
         wire::GroupStatus {
             name: settings.name.to_string(),
-            gets: stats.gets,
+            gets: stats.reads,
             peer_gets: stats.peer_gets,
-            hits: stats.main_hits + stats.hot_hits + stats.stale_hits.saturating_sub(stats.stale_fetches),
+            hits: stats.hits,
             loads: stats.loads + stats.load_failures,
             load_failures: stats.load_failures + stats.loads_shed,
             remove_failures: stats.removes_partial,

@@ -129,6 +129,7 @@ impl Heartbeats {
             release,
             resumable: self.handshake == Handshake::NotRequested,
             resume: self.resume.clone(),
+            near_hits: Vec::new(),
         })
     }
 
@@ -145,9 +146,12 @@ impl Heartbeats {
         *self.used_at.insert(self.lease.now())
     }
 
-    /// Like [`Heartbeats::request`], and counts it as sent.
+    /// Like [`Heartbeats::request`], with the hits so far, and counts it as sent.
     pub(super) fn take_request(&mut self, has_calls: bool) -> Option<wire::LeaseRequest> {
-        let request = self.request(has_calls)?;
+        let mut request = self.request(has_calls)?;
+        if request.heartbeat || request.release {
+            request.near_hits = self.lease.take_hits();
+        }
         self.handled = None;
         self.resume = None;
         if self.handshake == Handshake::NotRequested {

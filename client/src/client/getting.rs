@@ -88,7 +88,7 @@ impl Client {
     ) -> Result<Option<Lookup>, GetError> {
         let group = group.to_owned();
         let key = key.into();
-        let request = cache::GetRequest { group, key, fill_token_wanted: false, only_if_cached: true };
+        let request = cache::GetRequest { group, key, only_if_cached: true, ..Default::default() };
         let call = |mut client: Service, request| async move { client.get(request).await };
         let attempt = |node, deadline| self.inner.send(node, deadline, request.clone(), call);
         let route = Some(Route::Get { group: &request.group, key: &request.key });

@@ -230,3 +230,30 @@ fn new_keys_displace_invalid_copies_that_were_popular() {
     read("new", 1_000, 1);
     assert_eq!(read("new", 1_000, 1), 1_000);
 }
+
+#[test]
+fn each_hit_is_reported_once_and_the_sample_moves_on_to_other_keys() {
+    let (lease, time) = lease();
+    lease.renew(LEASE * 10);
+    let keys: Vec<String> = (0..100).map(|number| number.to_string()).collect();
+    keys.iter().for_each(|key| store(&lease, key, 1));
+    assert_eq!(lease.take_hits(), []);
+    for (millis, sampled) in [(0, 0..64), (300, 64..100), (9_999, 0..0), (10_000, 0..64)] {
+        time.store(millis, Ordering::Relaxed);
+        assert!(keys.iter().chain(&keys).all(|key| has(&lease, key)) && !has(&lease, "missing"));
+        let keys = keys[sampled].iter().cloned().map(Bytes::from).collect();
+        assert_eq!(lease.take_hits(), [wire::NearHits { group: "g".into(), hits: 200, keys }]);
+    }
+}
+
+#[test]
+fn long_keys_do_not_fill_a_heartbeat() {
+    let (lease, _) = lease();
+    for number in 0..64 {
+        let key = format!("{number:4096}");
+        store(&lease, &key, 1);
+        assert!(has(&lease, &key));
+    }
+    let report = lease.take_hits().remove(0);
+    assert_eq!((report.hits, report.keys.len()), (64, 2));
+}

@@ -3,6 +3,8 @@
 //! Every Get ends in exactly one way. So while none is in progress, `gets + peer_gets = main_hits + hot_hits +
 //! stale_hits + missing + fetches + loaded + joined + failed + not_ready + deadline_exceeded + abandoned`. The other
 //! counters count loads, fetches, refreshes, entries and Removes, not Gets.
+//!
+//! The hit ratio is `hits / reads`. Both count only at the node that the application has called.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -34,6 +36,12 @@ macro_rules! counters {
             PeerUnanswered,
             /// A key for which its owner returned an entry, fresh or stale, to a Get or a refresh.
             FetchesAnswered,
+            /// A client's Get that missed the fast path, but was answered from the cache of some node.
+            SlowHits,
+            /// A load whose value came from a call that is not counted as a Get.
+            UncountedLoads,
+            /// Such a call, if it has started a load or a fetch that was answered.
+            UncountedCalls,
             /// A Get that missed the fast path but was still served from the main cache: by its flight's lookup, or
             /// while a refresh was due.
             LateMainHits,
@@ -48,6 +56,10 @@ macro_rules! counters {
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
         #[non_exhaustive]
         pub struct Stats {
+            /// The reads of applications: `gets` and `near_hits`.
+            pub reads: u64,
+            /// Those of them that were answered from a cache, on any node or in the client.
+            pub hits: u64,
             /// Gets from clients.
             pub gets: u64,
             /// Gets from peers that consider this node the owner.
@@ -67,8 +79,14 @@ macro_rules! counters {
 
         impl Stats {
             fn read(sum: impl Fn(Count) -> u64) -> Self {
+                let fast_hits = sum(Count::MainHits) + sum(Count::HotHits);
+                let near_hits = sum(Count::NearHits);
+                let hits = near_hits + fast_hits + sum(Count::SlowHits);
+                let gets = fast_hits + sum(Count::Misses);
                 Stats {
-                    gets: sum(Count::MainHits) + sum(Count::HotHits) + sum(Count::Misses),
+                    reads: near_hits + gets,
+                    hits,
+                    gets,
                     peer_gets: sum(Count::PeerMainHits) + sum(Count::PeerMisses),
                     main_hits: sum(Count::MainHits) + sum(Count::PeerMainHits) + sum(Count::LateMainHits),
                     hot_hits: sum(Count::HotHits) + sum(Count::LateHotHits),
@@ -88,9 +106,10 @@ macro_rules! counters {
 }
 
 counters! {
+    NearHits => near_hits, "groupcache_near_hits_total": "Reads that the near cache of a client has answered, and reported to this node";
     StaleHits => stale_hits: "Gets served an expired value by this node or the owner, during a refresh or because their load or fetch failed";
     StaleFetches => stale_fetches: "Those of `stale_hits` whose value came from another node, which has counted them, too";
-    Missing => missing: "Gets of a key-value group that this node answered, and whose key has no value";
+    Missing => missing: "Gets of a key-value group, or without loading, that this node answered, and whose key has no value";
     Fetches => fetches: "Gets served by a fetch that they started, from the key's owner or previous owner";
     Loaded => loaded: "Gets answered by a load that they started";
     Joined => joined: "Gets coalesced into a load or fetch that another Get had started";
@@ -213,6 +232,18 @@ pub fn metrics() -> impl Iterator<Item = &'static Metric> {
 /// Metrics that are not exactly one counter.
 const COMBINED_METRICS: &[Metric] = &[
     Metric {
+        name: "groupcache_reads_total",
+        labels: &[GROUP],
+        help: "Reads of applications, each at one node: their Gets, and the hits in their near caches",
+        read: |s, _| vec![s.reads],
+    },
+    Metric {
+        name: "groupcache_hits_total",
+        labels: &[GROUP],
+        help: "Those of groupcache_reads_total that were answered from a near cache or the cache of any node",
+        read: |s, _| vec![s.hits],
+    },
+    Metric {
         name: "groupcache_gets_total",
         labels: &[
             GROUP,
@@ -233,7 +264,7 @@ const COMBINED_METRICS: &[Metric] = &[
                 ],
             ),
         ],
-        help: "Gets from applications and peers by how they ended: main, hot, stale, missing (in a key-value group), peer, load, joined, error, deadline, not_ready or abandoned",
+        help: "Gets from applications and peers by how they ended: main, hot, stale, missing (in a key-value group, or without loading), peer, load, joined, error, deadline, not_ready or abandoned",
         read: |s, _| {
             let hits = [s.main_hits, s.hot_hits, s.stale_hits];
             let misses = [s.missing, s.fetches, s.loaded, s.joined];
@@ -478,10 +509,20 @@ impl<'a> GetInProgress<'a> {
         }
     }
 
-    /// Ends the Get with this event.
+    /// Ends the Get with this event, as a miss.
     pub fn end_with(mut self, end: Count) {
         self.end = Some(end);
         self.unanswered = None;
+    }
+
+    /// Ends the Get with this event. `is_hit`: its answer came from the cache of some node.
+    pub fn end_answered(self, end: Count, is_hit: bool) {
+        let counters = self.counters;
+        let is_from_client = self.unanswered == Some(Count::Unanswered);
+        self.end_with(end);
+        if is_hit && is_from_client {
+            counters.add(Count::SlowHits);
+        }
     }
 
     /// Ends the Get with this event, and also counts it as [unanswered](Count::Unanswered).

@@ -71,9 +71,13 @@ impl Groups {
                     None => false,
                 })
             }
-            Request::Peek(PeekRequest { key }) => {
+            Request::Peek(PeekRequest { key, is_read }) => {
                 self.wait_for_leases().await;
-                Answer::Peek(read_through.and_then(|group| group.handoff_source().held_item(key.as_bytes())))
+                Answer::Peek(match read_through {
+                    Some(group) if is_read => group.answer_peek(&key),
+                    Some(group) => group.handoff_source().held_item(key.as_bytes()),
+                    None => None,
+                })
             }
             Request::PeekMany(PeekManyRequest { keys }) => {
                 self.wait_for_leases().await;

@@ -107,7 +107,8 @@ pub(crate) fn end(
     get: GetInProgress<'_>,
     result: Result<Found, Failure>,
 ) -> Result<Answer, GetError> {
-    get.end_with(match &result {
+    let is_hit = matches!(&result, Ok(Found { item: Some(_), source }) if *source != Source::Loader);
+    let end = match &result {
         Ok(Found { source: Source::Main, item: None }) => Count::Missing,
         Ok(Found { source: Source::Main, .. }) => Count::LateMainHits,
         Ok(Found { source: Source::Hot, .. }) => Count::LateHotHits,
@@ -115,7 +116,8 @@ pub(crate) fn end(
         Ok(_) => Count::Fetches,
         Err(Failure::NotReady) => Count::NotReady,
         Err(_) => Count::DeadlineExceeded,
-    });
+    };
+    get.end_answered(end, is_hit);
     let Found { item, source } = result.map_err(|failure| match failure {
         Failure::NotReady | Failure::Expired => GetError::NotReady,
         Failure::TimedOut | Failure::Unknown => GetError::DeadlineExceeded,

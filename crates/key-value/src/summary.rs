@@ -26,7 +26,7 @@ pub(crate) async fn get(
     if origin == Origin::Client
         && let Ok(summary) = Box::pin(ask_primary(node, key, deadline)).await
     {
-        get.end_with(Count::Fetches);
+        get.end_answered(Count::Fetches, summary.is_some());
         node.table.counters.add_many(Count::NotFound, summary.is_none().into());
         return Ok(summary);
     }

@@ -76,6 +76,8 @@ const LOADER_CHANGE_TIME: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy)]
 pub(crate) enum Asked {
     Source(PurgeState),
+    /// A client whose call is no read, and brings a value to store.
+    Writer(PurgeState),
     Peer(PurgeState),
     /// A replica, under a grant that ends at this time (D2).
     Granted(PurgeState, Timestamp),
@@ -85,15 +87,20 @@ pub(crate) enum Asked {
 
 impl Asked {
     fn generation(self) -> Generation {
-        let (Asked::Source(start) | Asked::Peer(start) | Asked::Granted(start, _) | Asked::Donor(start, _)) =
-            self;
+        let (Asked::Source(start)
+        | Asked::Writer(start)
+        | Asked::Peer(start)
+        | Asked::Granted(start, _)
+        | Asked::Donor(start, _)) = self;
         start.generation
     }
 
     /// True if the answer may be older than a purge that matches it (T2, T4).
     pub(crate) fn is_outdated_by(self, purge: Tombstone) -> bool {
         match self {
-            Asked::Source(start) => rules::is_load_outdated(purge.is_after(start.checkpoint.at)),
+            Asked::Source(start) | Asked::Writer(start) => {
+                rules::is_load_outdated(purge.is_after(start.checkpoint.at))
+            }
             Asked::Peer(start) | Asked::Granted(start, _) | Asked::Donor(start, _) => {
                 rules::is_fetch_outdated(purge.is_in_window(start.checkpoint.at))
             }

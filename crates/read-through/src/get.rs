@@ -44,6 +44,7 @@ pub(crate) mod refresh;
 pub(crate) mod stale;
 pub(crate) mod waiting_gets;
 pub(crate) mod withdrawals;
+pub(crate) mod without_loading;
 
 /// How often a Get starts over for a getter. Once is normally enough; the limit is for an owner that ignores getters.
 const MAX_GETTER_RESTARTS: usize = 8;
@@ -88,6 +89,18 @@ impl Gets {
         let get = self.cache.recorder.begin_get(&key, origin);
         let (result, end) = self.miss(key, origin, deadline).await;
         self.cache.recorder.count_result(get, &result, end);
+        result
+    }
+
+    /// Serves a client's call that is no read of the application. It is neither a Get nor a use of the entry.
+    pub(crate) async fn serve_uncounted(&self, key: Key, deadline: Instant) -> GetResult {
+        self.cache.wait_for_new_leases(&key, Origin::Client, deadline).await;
+        let (result, end) = self.miss(key, Origin::Client, deadline).await;
+        if matches!(end, Count::Loaded | Count::Fetches)
+            && result.as_ref().is_ok_and(|answer| !answer.lacks_getter)
+        {
+            self.cache.count(Count::UncountedCalls);
+        }
         result
     }
 
@@ -248,7 +261,7 @@ impl Gets {
                     // A getter may have been offered just after the flight has looked for one.
                     let has_getter = self.cache.state.load().getters.is_offered(&key);
                     if !has_getter || getter_restarts == MAX_GETTER_RESTARTS {
-                        return self.miss_without_getter(origin);
+                        return self.miss_without_getter(&key, origin);
                     }
                     getter_restarts += 1;
                 }
@@ -283,11 +296,14 @@ impl Gets {
     }
 
     /// The result for a key that no caller has loaded. A peer is told why, because it may have a getter.
-    fn miss_without_getter(&self, origin: Origin) -> (GetResult, Count) {
+    fn miss_without_getter(&self, key: &Key, origin: Origin) -> (GetResult, Count) {
         let miss = Answer::without_getter(self.cache.leases.clock().now());
         let end = count_for_answer(&miss);
         match origin {
-            Origin::Client => (Ok(miss), end),
+            Origin::Client => {
+                self.cache.predictor.note_miss(key, &self.cache.state.load());
+                (Ok(miss), end)
+            }
             Origin::Peer => (Err(caller::no_getter_error().into()), end),
         }
     }

@@ -44,7 +44,7 @@ const MAX_GAP: f64 = 64.0;
 pub(crate) enum Cause {
     /// A miss or a refresh, which a larger cache might not have had.
     Load,
-    /// A Set, or a copy from another node.
+    /// A Set, a value that a client has offered, or a copy from another node.
     Write,
 }
 
@@ -163,6 +163,15 @@ impl Predictor {
         self.publish_thresholds(simulation);
     }
 
+    /// Records a miss that loads nothing. The application may write the key next, which counts no miss.
+    pub(crate) fn note_miss(&self, key: &Key, state: &GroupState) {
+        let Some(hash) = self.sampled_hash(key, state) else { return };
+        let now = state.leases.clock().now();
+        let simulation = &mut *self.simulation.lock();
+        let misses = simulation.miniatures.look_up(hash, Tombstone::default(), now);
+        simulation.count(misses);
+    }
+
     /// Records the purge of a key, which a larger cache may hold even if this one does not.
     pub(crate) fn note_purge(&self, key: &Key, state: &GroupState) {
         if let Some(hash) = self.sampled_hash(key, state) {
@@ -260,19 +269,22 @@ fn repeat_index(hash: u64) -> usize {
     hash as usize % REPEAT_COUNTERS
 }
 
-/// The Gets that count at this node, so that each counts once in the cluster: at the owner if that has answered it, and
-/// otherwise at the node that the client called.
+/// The reads that count at this node, so that each counts once in the cluster: at the owner if that has answered it,
+/// and otherwise at the node that the client called. An uncounted call takes the way of a Get, until its value shows
+/// the owner what it is.
 fn own_gets(counters: &Counters) -> u64 {
     let stats = counters.read();
+    let arrived = stats.reads + stats.peer_gets + counters.total(Count::UncountedCalls);
     let elsewhere = counters.total(Count::FetchesAnswered) + counters.total(Count::PeerUnanswered);
-    (stats.gets + stats.peer_gets).saturating_sub(elsewhere)
+    arrived.saturating_sub(elsewhere + counters.total(Count::UncountedLoads))
 }
 
 /// The loads at the current size. A failure counts by what it has cost: each Get that it left unanswered, or else the
 /// attempt itself. The number of failed loads would not do, because an open circuit breaker fails Gets without any.
 fn measured_loads(counters: &Counters) -> u64 {
     let stats = counters.read();
-    stats.loads + counters.total(Count::Unanswered) + stats.stale_on_error + stats.refresh_failures
+    let loads = stats.loads.saturating_sub(counters.total(Count::UncountedLoads));
+    loads + counters.total(Count::Unanswered) + stats.stale_on_error + stats.refresh_failures
 }
 
 fn main_hits(counters: &Counters) -> u64 {

@@ -24,7 +24,7 @@ use groupcache_cluster::stats::{Count, Sizes, Stats};
 use groupcache_cluster::view::View;
 use groupcache_cluster::write_deadlines::WriteDeadlines;
 use groupcache_memory::account::MemoryAccount;
-use groupcache_store::cache::Caches;
+use groupcache_store::cache::{Caches, Record};
 use groupcache_store::metadata::Item;
 use groupcache_store::scale::Scale;
 use groupcache_store::value::{IntoKey, Key};
@@ -37,7 +37,7 @@ use crate::get::Gets;
 use crate::get::getters::Getters;
 use crate::get::history::connect_getters;
 use crate::get::refresh::may_serve_stale;
-use crate::get::{many, peek};
+use crate::get::{many, without_loading};
 use crate::handoff::Handoff;
 use crate::handoff::source::HandoffSource;
 use crate::insert_meter::InsertMeter;
@@ -271,6 +271,20 @@ impl ReadThrough {
         loan::lend(&self.cache, borrower, group, key, answer)
     }
 
+    /// Counts the reads that a client's near cache has answered, and a use of the entries of these keys.
+    pub fn count_near_hits(&self, hits: u32, keys: &[Bytes]) {
+        self.cache.count_many(Count::NearHits, hits.into());
+        let state = self.cache.state.load();
+        let second = self.cache.leases.second(self.cache.leases.clock().now());
+        for key in keys {
+            let note_use = |entry: &Record<'_>| {
+                entry.note_use(second);
+                Some(())
+            };
+            state.caches.both().find_map(|cache| cache.read(key, note_use));
+        }
+    }
+
     /// Empties a group that was removed from the configuration, and stops caching.
     pub fn retire(&self) {
         self.handoff.stop();
@@ -376,7 +390,31 @@ impl ReadThrough {
         key: Key,
         deadline: Instant,
     ) -> Result<Option<Answer>, GetFailure> {
-        peek::get_without_loading(&self.cache, key, deadline).await
+        without_loading::serve(&self.cache, &key, deadline).await
+    }
+
+    /// Answers and counts such a Get for another node.
+    #[must_use]
+    pub fn answer_peek(&self, key: &Key) -> Option<Item> {
+        without_loading::serve_peer(&self.cache, key)
+    }
+
+    /// Serves a client's call that is no read of the application, and so neither counted nor a use of the entry. Unless
+    /// it `may_load`, it is like [`Self::get_without_loading`].
+    ///
+    /// # Errors
+    /// See [`GetFailure`].
+    pub async fn get_uncounted(
+        &self,
+        key: Key,
+        may_load: bool,
+        deadline: Instant,
+    ) -> Result<Option<Answer>, GetFailure> {
+        if may_load {
+            self.gets.serve_uncounted(key, deadline).await.map(Some)
+        } else {
+            without_loading::serve_uncounted(&self.cache, key, deadline).await
+        }
     }
 
     /// The keys with the most Gets, waits and loads on this node in the last 30 to 60 seconds, unordered. Includes at

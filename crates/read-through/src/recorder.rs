@@ -72,7 +72,7 @@ impl Recorder {
             self.counters.add(Count::StaleFetches);
         }
         match result {
-            Ok(answer) if !answer.lacks_getter => get.end_with(end),
+            Ok(answer) if !answer.lacks_getter => get.end_answered(end, answer.is_hit),
             _ => get.end_unanswered(end),
         }
     }

@@ -17,7 +17,7 @@ pub(crate) async fn get_with_options(
     timing: Timing,
     unsent: &UnsentResponses,
 ) -> Result<(wire::GetResponse, Option<SendPermit>), CallError> {
-    let wire::GetRequest { group: name, key, fill_token_wanted, only_if_cached } = request;
+    let wire::GetRequest { group: name, key, fill_token_wanted, only_if_cached, uncounted } = request;
     if fill_token_wanted && only_if_cached {
         return Err(CallError::Invalid("use either fill_token_wanted or only_if_cached".to_owned()));
     }
@@ -37,7 +37,11 @@ pub(crate) async fn get_with_options(
             }
         };
     }
-    let mode = if only_if_cached { ReadMode::OnlyIfCached } else { ReadMode::Plain };
+    let mode = match (only_if_cached, uncounted) {
+        (true, true) => ReadMode::Uncounted { may_load: false },
+        (true, false) => ReadMode::OnlyIfCached,
+        (false, _) => ReadMode::Plain,
+    };
     match reader.with_mode(mode).get(None, key, timing, unsent).await {
         Ok((answer, permit)) => Ok((get_response(&answer, calls.calls.now()), permit)),
         Err(CallError::NotCached) => Ok((without_value(Outcome::NotCached(wire::NotCached {})), None)),

@@ -76,6 +76,11 @@ pub(crate) enum ReadMode {
     Nested,
     /// By a Go process that takes this node for the owner. It is neither shed nor forwarded.
     Peer,
+    /// By a library, for itself: to store a value as the result of a load, or to see what is cached. It is not counted,
+    /// and not shed. Unless it `may_load`, a miss fails with [`CallError::NotCached`].
+    Uncounted {
+        may_load: bool,
+    },
 }
 
 impl ReadMode {
@@ -121,7 +126,7 @@ pub(crate) struct OpenGroup {
     /// The name or alias that the caller has used.
     pub(crate) name: String,
     pub(crate) group: Arc<Group>,
-    mode: ReadMode,
+    pub(crate) mode: ReadMode,
 }
 
 impl OpenGroup {
@@ -224,7 +229,9 @@ impl<'a> Reader<'a> {
     /// The lookup of a read whose value was dropped. It was counted before.
     fn cached_again(&self, key: &[u8]) -> Option<Answer> {
         let hit = self.calls.calls.groups.cached_again(self.name, key, self.mode.origin())?;
-        (hit.source != Source::Stale || self.mode != ReadMode::OnlyIfCached).then_some(hit)
+        let needs_fresh =
+            matches!(self.mode, ReadMode::OnlyIfCached | ReadMode::Uncounted { may_load: false });
+        (hit.source != Source::Stale || !needs_fresh).then_some(hit)
     }
 
     /// The answer to a read that has begun.
@@ -441,6 +448,9 @@ impl<'a> Reader<'a> {
 
     #[inline(always)]
     fn cached(&self, key: &[u8]) -> Option<Answer> {
+        if matches!(self.mode, ReadMode::Uncounted { .. }) {
+            return None;
+        }
         match self.resolved {
             Some(group) => group.cached(key, self.mode.origin()),
             None => self.calls.calls.groups.cached(self.name, key, self.mode.origin()),
@@ -450,6 +460,13 @@ impl<'a> Reader<'a> {
     /// Serves an admitted read by its deadline. The waits are boxed, so that the future of a hit is small.
     async fn serve(&self, key: Bytes, deadline: Instant) -> Result<Answer, CallError> {
         let group = self.calls.group(self.name)?;
+        if let ReadMode::Uncounted { may_load } = self.mode
+            && let Some(group) = group.read_through()
+        {
+            let key = Key::new(key, group.settings().max_key_bytes)?;
+            let found = Box::pin(timeout_at(deadline, group.get_uncounted(key, may_load, deadline))).await;
+            return call_result(found)?.ok_or(CallError::NotCached);
+        }
         // The key may have been cached while the read was queued.
         if let Some(hit) = group.cached(&key, self.mode.origin()) {
             return Ok(hit);

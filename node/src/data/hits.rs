@@ -245,7 +245,7 @@ impl CachedKeys {
         let headers = request.headers();
         let timeout = deadlines::grpc_timeout(headers).ok()?;
         message.advance(PREFIX_BYTES);
-        let GetRequest { group, key, fill_token_wanted, only_if_cached } =
+        let GetRequest { group, key, fill_token_wanted, only_if_cached, uncounted: _ } =
             GetRequest::decode(message).ok()?;
         let span = since.map(|since| (since, Call::Grpc(&GRPC_GET[1..])));
         let has_options = fill_token_wanted || only_if_cached;

@@ -56,6 +56,13 @@ impl StreamLease {
     /// Handles a client's message, before its calls.
     pub(crate) fn receive(&self, request: &wire::LeaseRequest) {
         let LeaseState { context, borrower, refusal, .. } = &mut *self.0.lock();
+        for report in &request.near_hits {
+            if let Ok(group) = context.calls.of(context.caller).readable(&report.group)
+                && let Some(group) = group.read_through()
+            {
+                group.count_near_hits(report.hits, &report.keys);
+            }
+        }
         let Some(borrower) = borrower else {
             if request.heartbeat {
                 *refusal = Some(REFUSAL);

@@ -86,7 +86,7 @@ impl Page {
         let add = |[uptime, gets, loads, failures]: [u64; 4], group: &Arc<Group>| {
             let stats = group.stats();
             let failed = stats.load_failures;
-            [uptime, gets + stats.gets, loads + stats.loads + failed, failures + failed + stats.loads_shed]
+            [uptime, gets + stats.reads, loads + stats.loads + failed, failures + failed + stats.loads_shed]
         };
         self.inspector
             .calls
@@ -175,7 +175,6 @@ fn group_json(group: &GroupStatus, is_readable: bool) -> Value {
     json!({
         "name": group.name,
         "gets": group.gets,
-        "peer_gets": group.peer_gets,
         "hits": group.hits,
         "loads": group.loads,
         "entries": group.entries,

@@ -171,7 +171,8 @@ async fn nodes_send_each_other_the_remaining_ttl_of_entries() {
             }
         }
         let key = key("k");
-        let peeked = peers.ask(&node.member, call(PeekRequest { key: key.clone() })).await.unwrap();
+        let peeked =
+            peers.ask(&node.member, call(PeekRequest { key: key.clone(), is_read: false })).await.unwrap();
         assert_is_new(&peeked.answer.unwrap(), &clock);
         let peek = call(PeekManyRequest { keys: vec![key.clone()] });
         let peeked = peers.ask(&node.member, peek).await.unwrap();

@@ -359,9 +359,8 @@ async fn in_every_kind_of_group_a_read_counts_once_and_only_a_value_is_a_hit() {
                 let before = group.stats();
                 assert_eq!(caller.read(kind, key).await, Outcome::Answered, "{case}");
                 let after = group.stats();
-                // A lookup that may not load and finds nothing is no Get.
-                let is_get = hits == 1 || values == Values::Writes || !IF_CACHED.contains(&kind);
-                assert_eq!(after.gets - before.gets, u64::from(is_get), "{case}");
+                assert_eq!(after.gets - before.gets, 1, "{case}");
+                assert_eq!(after.hits - before.hits, hits, "{case}");
                 assert_eq!(after.main_hits - before.main_hits, hits, "{case}");
             }
         }

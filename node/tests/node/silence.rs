@@ -179,7 +179,7 @@ async fn calls_to_an_unresponsive_node_end_at_their_deadline() {
         fetch_many_request(&["k", "l"]).request.into_request(),
         purge_request("k").request.into_request(),
         ClientCopiesRequest { id: RemoveId(1) }.into_request(),
-        PeekRequest { key: key("k") }.into_request(),
+        PeekRequest { key: key("k"), is_read: false }.into_request(),
         PeekManyRequest { keys: vec![key("k"), key("l")] }.into_request(),
         HeartbeatRequest::default().into_request(),
         FenceRequest { id: RemoveId(1), nodes: ["b".to_owned()].into(), unfence: false }.into_request(),

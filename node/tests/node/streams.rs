@@ -319,7 +319,8 @@ async fn a_small_value_does_not_wait_behind_a_large_one() {
     proxy.release();
     assert_eq!(fetched_value(large.await.unwrap()).len(), LARGE);
     let key = key("large");
-    let entry = peers.ask(&a, call(PeekRequest { key: key.clone() })).await.unwrap().answer.unwrap();
+    let entry =
+        peers.ask(&a, call(PeekRequest { key: key.clone(), is_read: false })).await.unwrap().answer.unwrap();
     assert_eq!(entry.value_bytes(), LARGE);
     let ack = peers.ask(&a, purge_request("large")).await.unwrap().answer;
     let PurgeOutcome::Purged(PurgeReport { generation, .. }) = ack.outcome else { panic!("{ack:?}") };

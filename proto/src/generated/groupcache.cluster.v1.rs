@@ -787,6 +787,9 @@ pub struct PeekRequest {
     pub group: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", tag = "3")]
     pub key: ::prost::bytes::Bytes,
+    /// True if it is for an application's read. The receiver then counts it like a fetch, and as a use of the entry.
+    #[prost(bool, tag = "4")]
+    pub is_read: bool,
 }
 /// PeekResponse is the entry in the main cache.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3605,6 +3608,9 @@ pub struct RelayedResult {
     /// The version of the value or of "not found". Absent: none.
     #[prost(uint64, optional, tag = "3")]
     pub source_version: ::core::option::Option<u64>,
+    /// True if it is from a call with SessionCalls.uncounted.
+    #[prost(bool, tag = "4")]
+    pub uncounted: bool,
 }
 /// CompleteLoadRequest is a result from an application that may Set keys of the group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -109,7 +109,7 @@ pub struct Member {
 pub struct GroupStatus {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Gets from applications.
+    /// The reads of applications: their Gets at this node, and the hits in near caches that they have reported to it.
     #[prost(uint64, tag = "2")]
     pub gets: u64,
     /// Completed single-key loads, including failed ones.
@@ -134,8 +134,7 @@ pub struct GroupStatus {
     /// Absent if no Remove or Flush coordinated by this node has failed.
     #[prost(message, optional, tag = "10")]
     pub last_failed_remove: ::core::option::Option<FailedRemove>,
-    /// Gets from applications and other nodes that were served from this node's cache. The sum over all nodes is the
-    /// number of `gets` that did not wait for the source.
+    /// Those of `gets` that were answered from a cache: a near cache, this node's or another node's.
     #[prost(uint64, tag = "11")]
     pub hits: u64,
     /// Gets from other nodes.

@@ -16,6 +16,10 @@ pub struct GetRequest {
     /// fill_token_wanted.
     #[prost(bool, tag = "4")]
     pub only_if_cached: bool,
+    /// With only_if_cached in a read-through group: this is a library's own check, not a read of the application. It
+    /// counts neither in the hit ratio nor for eviction.
+    #[prost(bool, tag = "5")]
+    pub uncounted: bool,
 }
 /// GetResponse is the result for one key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1889,7 +1893,7 @@ pub mod cache_service_server {
 }
 /// LeaseRequest is what a client says about its lease. The node handles it before the calls of the same message, so
 /// the first heartbeat can accompany the first call that asks for a loan.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LeaseRequest {
     /// Asks for a lease, or for its renewal. Exactly one Renewal answers it; send no other heartbeat until then. A client
     /// that holds no copies may stop sending heartbeats, and resume later.
@@ -1909,6 +1913,23 @@ pub struct LeaseRequest {
     /// and `heartbeat`, or with `release`.
     #[prost(message, optional, tag = "5")]
     pub resume: ::core::option::Option<Resume>,
+    /// Add these to each heartbeat, and to the release. A near cache without a lease may send them alone, with its calls.
+    #[prost(message, repeated, tag = "6")]
+    pub near_hits: ::prost::alloc::vec::Vec<NearHits>,
+}
+/// NearHits reports reads that no node has seen, so that they count in the hit ratio and for eviction.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NearHits {
+    /// The name of the group, or one of its aliases.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The reads that the near cache has answered since the last report.
+    #[prost(uint32, tag = "2")]
+    pub hits: u32,
+    /// A sample of their keys, which this node has lent. Each counts as one use of its entry. Our clients name a copy at
+    /// most every 10 s, and send up to 64 keys per group and 8 KiB per message.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// Resume continues a lease on a new stream. The node ignores what the old stream says about it from then on, and sends
 /// all unacknowledged invalidations again. Acknowledge them even if they were handled before.
@@ -2055,6 +2076,10 @@ pub struct SessionCalls {
     /// only for `canceled_attempts`, at its timeout, or with the stream.
     #[prost(bool, tag = "8")]
     pub finishes_getter: bool,
+    /// True if these are no reads of the application, as when a getter only returns a value that is to be stored. They
+    /// count neither in the hit ratio nor for eviction. It applies to calls of one key in a read-through group.
+    #[prost(bool, tag = "9")]
+    pub uncounted: bool,
 }
 /// SessionResponse is one message from the node. Handle `loads` before `canceled_attempts`, and `answers` last.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -212,7 +212,10 @@ type GetRequest struct {
 	FillTokenWanted bool `protobuf:"varint,3,opt,name=fill_token_wanted,json=fillTokenWanted,proto3" json:"fill_token_wanted,omitempty"`
 	// If true, never call the loader: a key without a fresh entry has the outcome not_cached. It cannot be combined with
 	// fill_token_wanted.
-	OnlyIfCached  bool `protobuf:"varint,4,opt,name=only_if_cached,json=onlyIfCached,proto3" json:"only_if_cached,omitempty"`
+	OnlyIfCached bool `protobuf:"varint,4,opt,name=only_if_cached,json=onlyIfCached,proto3" json:"only_if_cached,omitempty"`
+	// With only_if_cached in a read-through group: this is a library's own check, not a read of the application. It
+	// counts neither in the hit ratio nor for eviction.
+	Uncounted     bool `protobuf:"varint,5,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -271,6 +274,13 @@ func (x *GetRequest) GetFillTokenWanted() bool {
 func (x *GetRequest) GetOnlyIfCached() bool {
 	if x != nil {
 		return x.OnlyIfCached
+	}
+	return false
+}
+
+func (x *GetRequest) GetUncounted() bool {
+	if x != nil {
+		return x.Uncounted
 	}
 	return false
 }
@@ -3382,13 +3392,14 @@ var File_groupcache_goclient_cache_proto protoreflect.FileDescriptor
 
 const file_groupcache_goclient_cache_proto_rawDesc = "" +
 	"\n" +
-	"\x1fgroupcache/goclient/cache.proto\x12\x13groupcache.goclient\"\x86\x01\n" +
+	"\x1fgroupcache/goclient/cache.proto\x12\x13groupcache.goclient\"\xa4\x01\n" +
 	"\n" +
 	"GetRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12*\n" +
 	"\x11fill_token_wanted\x18\x03 \x01(\bR\x0ffillTokenWanted\x12$\n" +
-	"\x0eonly_if_cached\x18\x04 \x01(\bR\fonlyIfCached\"\xc5\x04\n" +
+	"\x0eonly_if_cached\x18\x04 \x01(\bR\fonlyIfCached\x12\x1c\n" +
+	"\tuncounted\x18\x05 \x01(\bR\tuncounted\"\xc5\x04\n" +
 	"\vGetResponse\x12\x16\n" +
 	"\x05value\x18\x01 \x01(\fH\x00R\x05value\x12<\n" +
 	"\tnot_found\x18\x02 \x01(\v2\x1d.groupcache.goclient.NotFoundH\x00R\bnotFound\x12?\n" +

@@ -72,7 +72,9 @@ type LeaseRequest struct {
 	Resumable bool `protobuf:"varint,4,opt,name=resumable,proto3" json:"resumable,omitempty"`
 	// Moves a lease to this stream (C11). It counts only in the first LeaseRequest of a stream. Send it with `resumable`
 	// and `heartbeat`, or with `release`.
-	Resume        *Resume `protobuf:"bytes,5,opt,name=resume,proto3" json:"resume,omitempty"`
+	Resume *Resume `protobuf:"bytes,5,opt,name=resume,proto3" json:"resume,omitempty"`
+	// Add these to each heartbeat, and to the release. A near cache without a lease may send them alone, with its calls.
+	NearHits      []*NearHits `protobuf:"bytes,6,rep,name=near_hits,json=nearHits,proto3" json:"near_hits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -142,6 +144,78 @@ func (x *LeaseRequest) GetResume() *Resume {
 	return nil
 }
 
+func (x *LeaseRequest) GetNearHits() []*NearHits {
+	if x != nil {
+		return x.NearHits
+	}
+	return nil
+}
+
+// NearHits reports reads that no node has seen, so that they count in the hit ratio and for eviction.
+type NearHits struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the group, or one of its aliases.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// The reads that the near cache has answered since the last report.
+	Hits uint32 `protobuf:"varint,2,opt,name=hits,proto3" json:"hits,omitempty"`
+	// A sample of their keys, which this node has lent. Each counts as one use of its entry. Our clients name a copy at
+	// most every 10 s, and send up to 64 keys per group and 8 KiB per message.
+	Keys          [][]byte `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NearHits) Reset() {
+	*x = NearHits{}
+	mi := &file_groupcache_goclient_lending_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NearHits) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NearHits) ProtoMessage() {}
+
+func (x *NearHits) ProtoReflect() protoreflect.Message {
+	mi := &file_groupcache_goclient_lending_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NearHits.ProtoReflect.Descriptor instead.
+func (*NearHits) Descriptor() ([]byte, []int) {
+	return file_groupcache_goclient_lending_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *NearHits) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *NearHits) GetHits() uint32 {
+	if x != nil {
+		return x.Hits
+	}
+	return 0
+}
+
+func (x *NearHits) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
 // Resume continues a lease on a new stream. The node ignores what the old stream says about it from then on, and sends
 // all unacknowledged invalidations again. Acknowledge them even if they were handled before.
 //
@@ -160,7 +234,7 @@ type Resume struct {
 
 func (x *Resume) Reset() {
 	*x = Resume{}
-	mi := &file_groupcache_goclient_lending_proto_msgTypes[1]
+	mi := &file_groupcache_goclient_lending_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -172,7 +246,7 @@ func (x *Resume) String() string {
 func (*Resume) ProtoMessage() {}
 
 func (x *Resume) ProtoReflect() protoreflect.Message {
-	mi := &file_groupcache_goclient_lending_proto_msgTypes[1]
+	mi := &file_groupcache_goclient_lending_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -185,7 +259,7 @@ func (x *Resume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resume.ProtoReflect.Descriptor instead.
 func (*Resume) Descriptor() ([]byte, []int) {
-	return file_groupcache_goclient_lending_proto_rawDescGZIP(), []int{1}
+	return file_groupcache_goclient_lending_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Resume) GetLeaseId() []byte {
@@ -221,7 +295,7 @@ type LeaseResponse struct {
 
 func (x *LeaseResponse) Reset() {
 	*x = LeaseResponse{}
-	mi := &file_groupcache_goclient_lending_proto_msgTypes[2]
+	mi := &file_groupcache_goclient_lending_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -233,7 +307,7 @@ func (x *LeaseResponse) String() string {
 func (*LeaseResponse) ProtoMessage() {}
 
 func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_groupcache_goclient_lending_proto_msgTypes[2]
+	mi := &file_groupcache_goclient_lending_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -246,7 +320,7 @@ func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseResponse.ProtoReflect.Descriptor instead.
 func (*LeaseResponse) Descriptor() ([]byte, []int) {
-	return file_groupcache_goclient_lending_proto_rawDescGZIP(), []int{2}
+	return file_groupcache_goclient_lending_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *LeaseResponse) GetInvalidations() []*Invalidation {
@@ -292,7 +366,7 @@ type Renewal struct {
 
 func (x *Renewal) Reset() {
 	*x = Renewal{}
-	mi := &file_groupcache_goclient_lending_proto_msgTypes[3]
+	mi := &file_groupcache_goclient_lending_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -304,7 +378,7 @@ func (x *Renewal) String() string {
 func (*Renewal) ProtoMessage() {}
 
 func (x *Renewal) ProtoReflect() protoreflect.Message {
-	mi := &file_groupcache_goclient_lending_proto_msgTypes[3]
+	mi := &file_groupcache_goclient_lending_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -317,7 +391,7 @@ func (x *Renewal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Renewal.ProtoReflect.Descriptor instead.
 func (*Renewal) Descriptor() ([]byte, []int) {
-	return file_groupcache_goclient_lending_proto_rawDescGZIP(), []int{3}
+	return file_groupcache_goclient_lending_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Renewal) GetLeaseMs() uint32 {
@@ -354,7 +428,7 @@ type Loan struct {
 
 func (x *Loan) Reset() {
 	*x = Loan{}
-	mi := &file_groupcache_goclient_lending_proto_msgTypes[4]
+	mi := &file_groupcache_goclient_lending_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -366,7 +440,7 @@ func (x *Loan) String() string {
 func (*Loan) ProtoMessage() {}
 
 func (x *Loan) ProtoReflect() protoreflect.Message {
-	mi := &file_groupcache_goclient_lending_proto_msgTypes[4]
+	mi := &file_groupcache_goclient_lending_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -379,7 +453,7 @@ func (x *Loan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Loan.ProtoReflect.Descriptor instead.
 func (*Loan) Descriptor() ([]byte, []int) {
-	return file_groupcache_goclient_lending_proto_rawDescGZIP(), []int{4}
+	return file_groupcache_goclient_lending_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Loan) GetCallId() uint64 {
@@ -442,7 +516,7 @@ type Invalidation struct {
 
 func (x *Invalidation) Reset() {
 	*x = Invalidation{}
-	mi := &file_groupcache_goclient_lending_proto_msgTypes[5]
+	mi := &file_groupcache_goclient_lending_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -454,7 +528,7 @@ func (x *Invalidation) String() string {
 func (*Invalidation) ProtoMessage() {}
 
 func (x *Invalidation) ProtoReflect() protoreflect.Message {
-	mi := &file_groupcache_goclient_lending_proto_msgTypes[5]
+	mi := &file_groupcache_goclient_lending_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -467,7 +541,7 @@ func (x *Invalidation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Invalidation.ProtoReflect.Descriptor instead.
 func (*Invalidation) Descriptor() ([]byte, []int) {
-	return file_groupcache_goclient_lending_proto_rawDescGZIP(), []int{5}
+	return file_groupcache_goclient_lending_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Invalidation) GetSequence() uint64 {
@@ -523,13 +597,18 @@ var File_groupcache_goclient_lending_proto protoreflect.FileDescriptor
 
 const file_groupcache_goclient_lending_proto_rawDesc = "" +
 	"\n" +
-	"!groupcache/goclient/lending.proto\x12\x13groupcache.goclient\"\xbd\x01\n" +
+	"!groupcache/goclient/lending.proto\x12\x13groupcache.goclient\"\xf9\x01\n" +
 	"\fLeaseRequest\x12\x1c\n" +
 	"\theartbeat\x18\x01 \x01(\bR\theartbeat\x12\"\n" +
 	"\facknowledged\x18\x02 \x01(\x04R\facknowledged\x12\x18\n" +
 	"\arelease\x18\x03 \x01(\bR\arelease\x12\x1c\n" +
 	"\tresumable\x18\x04 \x01(\bR\tresumable\x123\n" +
-	"\x06resume\x18\x05 \x01(\v2\x1b.groupcache.goclient.ResumeR\x06resume\"=\n" +
+	"\x06resume\x18\x05 \x01(\v2\x1b.groupcache.goclient.ResumeR\x06resume\x12:\n" +
+	"\tnear_hits\x18\x06 \x03(\v2\x1d.groupcache.goclient.NearHitsR\bnearHits\"H\n" +
+	"\bNearHits\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
+	"\x04hits\x18\x02 \x01(\rR\x04hits\x12\x12\n" +
+	"\x04keys\x18\x03 \x03(\fR\x04keys\"=\n" +
 	"\x06Resume\x12\x19\n" +
 	"\blease_id\x18\x01 \x01(\fR\aleaseId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\x04R\aattempt\"\xdc\x01\n" +
@@ -570,25 +649,27 @@ func file_groupcache_goclient_lending_proto_rawDescGZIP() []byte {
 	return file_groupcache_goclient_lending_proto_rawDescData
 }
 
-var file_groupcache_goclient_lending_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_groupcache_goclient_lending_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_groupcache_goclient_lending_proto_goTypes = []any{
 	(*LeaseRequest)(nil),  // 0: groupcache.goclient.LeaseRequest
-	(*Resume)(nil),        // 1: groupcache.goclient.Resume
-	(*LeaseResponse)(nil), // 2: groupcache.goclient.LeaseResponse
-	(*Renewal)(nil),       // 3: groupcache.goclient.Renewal
-	(*Loan)(nil),          // 4: groupcache.goclient.Loan
-	(*Invalidation)(nil),  // 5: groupcache.goclient.Invalidation
+	(*NearHits)(nil),      // 1: groupcache.goclient.NearHits
+	(*Resume)(nil),        // 2: groupcache.goclient.Resume
+	(*LeaseResponse)(nil), // 3: groupcache.goclient.LeaseResponse
+	(*Renewal)(nil),       // 4: groupcache.goclient.Renewal
+	(*Loan)(nil),          // 5: groupcache.goclient.Loan
+	(*Invalidation)(nil),  // 6: groupcache.goclient.Invalidation
 }
 var file_groupcache_goclient_lending_proto_depIdxs = []int32{
-	1, // 0: groupcache.goclient.LeaseRequest.resume:type_name -> groupcache.goclient.Resume
-	5, // 1: groupcache.goclient.LeaseResponse.invalidations:type_name -> groupcache.goclient.Invalidation
-	3, // 2: groupcache.goclient.LeaseResponse.renewal:type_name -> groupcache.goclient.Renewal
-	4, // 3: groupcache.goclient.LeaseResponse.loans:type_name -> groupcache.goclient.Loan
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	2, // 0: groupcache.goclient.LeaseRequest.resume:type_name -> groupcache.goclient.Resume
+	1, // 1: groupcache.goclient.LeaseRequest.near_hits:type_name -> groupcache.goclient.NearHits
+	6, // 2: groupcache.goclient.LeaseResponse.invalidations:type_name -> groupcache.goclient.Invalidation
+	4, // 3: groupcache.goclient.LeaseResponse.renewal:type_name -> groupcache.goclient.Renewal
+	5, // 4: groupcache.goclient.LeaseResponse.loans:type_name -> groupcache.goclient.Loan
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_groupcache_goclient_lending_proto_init() }
@@ -602,7 +683,7 @@ func file_groupcache_goclient_lending_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_groupcache_goclient_lending_proto_rawDesc), len(file_groupcache_goclient_lending_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

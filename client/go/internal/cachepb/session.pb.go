@@ -125,8 +125,11 @@ type SessionCalls struct {
 	// result or with `declined`. The node then asks another caller too, and takes the first value. Such a getter stops
 	// only for `canceled_attempts`, at its timeout, or with the stream.
 	FinishesGetter bool `protobuf:"varint,8,opt,name=finishes_getter,json=finishesGetter,proto3" json:"finishes_getter,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// True if these are no reads of the application, as when a getter only returns a value that is to be stored. They
+	// count neither in the hit ratio nor for eviction. It applies to calls of one key in a read-through group.
+	Uncounted     bool `protobuf:"varint,9,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SessionCalls) Reset() {
@@ -211,6 +214,13 @@ func (x *SessionCalls) GetDepth() uint32 {
 func (x *SessionCalls) GetFinishesGetter() bool {
 	if x != nil {
 		return x.FinishesGetter
+	}
+	return false
+}
+
+func (x *SessionCalls) GetUncounted() bool {
+	if x != nil {
+		return x.Uncounted
 	}
 	return false
 }
@@ -739,7 +749,7 @@ const file_groupcache_goclient_session_proto_rawDesc = "" +
 	"\x06groups\x18\x01 \x03(\v2!.groupcache.goclient.SessionCallsR\x06groups\x12\x1a\n" +
 	"\bcanceled\x18\x02 \x03(\x04R\bcanceled\x12;\n" +
 	"\aresults\x18\x03 \x03(\v2!.groupcache.goclient.GetterResultR\aresults\x127\n" +
-	"\x05lease\x18\x04 \x01(\v2!.groupcache.goclient.LeaseRequestR\x05lease\"\x92\x02\n" +
+	"\x05lease\x18\x04 \x01(\v2!.groupcache.goclient.LeaseRequestR\x05lease\"\xb0\x02\n" +
 	"\fSessionCalls\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x124\n" +
 	"\x05calls\x18\x02 \x03(\v2\x1e.groupcache.goclient.BatchCallR\x05calls\x12\x1d\n" +
@@ -751,7 +761,8 @@ const file_groupcache_goclient_session_proto_rawDesc = "" +
 	"tracestate\x18\x06 \x01(\tR\n" +
 	"tracestate\x12\x14\n" +
 	"\x05depth\x18\a \x01(\rR\x05depth\x12'\n" +
-	"\x0ffinishes_getter\x18\b \x01(\bR\x0efinishesGetter\"\xe4\x02\n" +
+	"\x0ffinishes_getter\x18\b \x01(\bR\x0efinishesGetter\x12\x1c\n" +
+	"\tuncounted\x18\t \x01(\bR\tuncounted\"\xe4\x02\n" +
 	"\x0fSessionResponse\x123\n" +
 	"\x06owners\x18\x01 \x01(\v2\x1b.groupcache.goclient.OwnersR\x06owners\x12:\n" +
 	"\aanswers\x18\x02 \x03(\v2 .groupcache.goclient.BatchAnswerR\aanswers\x12\x18\n" +

@@ -16,8 +16,6 @@ pub(super) struct Stats {
     pub(super) name: String,
     pub(super) gets: f64,
     hits: f64,
-    /// Gets from peers. They are excluded from group stats, because the sending node has already counted them.
-    peer_gets: f64,
     pub(super) loads: f64,
     pub(super) failures: f64,
     pub(super) entries: u64,
@@ -35,8 +33,7 @@ pub(super) struct Stats {
 
 impl Stats {
     pub(super) fn hit_ratio(&self) -> Option<f64> {
-        let gets = self.gets + self.peer_gets;
-        if gets > 0.0 { Some((self.hits / gets).min(1.0)) } else { None }
+        if self.gets > 0.0 { Some((self.hits / self.gets).min(1.0)) } else { None }
     }
 
     /// How many times more memory the entries would take without compression.
@@ -87,9 +84,9 @@ impl Stats {
         self.bytes += group.bytes;
         self.max_bytes += group.max_bytes;
         self.recent_loads.extend(group.loader.iter().flat_map(|loader| &loader.recent_loads));
-        if by == Rows::Node {
-            self.peer_gets += counted(|group| group.peer_gets);
-        } else if let Some(loader) = &group.loader {
+        if by == Rows::Group
+            && let Some(loader) = &group.loader
+        {
             self.loader = Some(loader.name.clone());
             self.load_timeout = Duration::from_millis(loader.timeout_ms);
             self.failing_nodes += usize::from(loader.failure.is_some());
@@ -133,27 +130,23 @@ fn row<'a, 'b>(rows: &'b mut BTreeMap<&'a String, Stats>, name: &'a String) -> &
 mod tests {
     use super::*;
 
-    fn node(name: &str, uptime_ms: u64, [gets, peer_gets, hits]: [u64; 3]) -> StatusResponse {
-        let group = GroupStatus { name: "g".into(), gets, peer_gets, hits, bytes: 7, ..Default::default() };
+    fn node(name: &str, uptime_ms: u64, [gets, hits]: [u64; 2]) -> StatusResponse {
+        let group = GroupStatus { name: "g".into(), gets, hits, bytes: 7, ..Default::default() };
         StatusResponse { node: name.into(), uptime_ms, groups: vec![group], ..Default::default() }
     }
 
     #[test]
     fn rates_are_summed_over_the_nodes_that_kept_running() {
-        let before =
-            [node("a", 1_000, [100, 0, 0]), node("b", 1_000, [0; 3]), node("restarted", 9_000, [5, 0, 0])];
-        let now = [
-            node("a", 3_000, [300, 0, 100]),
-            node("b", 3_000, [0, 100, 50]),
-            node("restarted", 500, [90, 0, 0]),
-        ];
+        let before = [node("a", 1_000, [100, 0]), node("b", 1_000, [0; 2]), node("restarted", 9_000, [5, 0])];
+        let now =
+            [node("a", 3_000, [300, 100]), node("b", 3_000, [200, 200]), node("restarted", 500, [90, 0])];
         let stats = |by| {
             rates(&before, &now, by)
                 .iter()
                 .map(|row| (row.gets, row.hit_ratio(), row.bytes))
                 .collect::<Vec<_>>()
         };
-        assert_eq!(stats(Rows::Group), [(100.0, Some(0.75), 21)]);
-        assert_eq!(stats(Rows::Node), [(100.0, Some(0.5), 7), (0.0, Some(0.5), 7), (0.0, None, 7)]);
+        assert_eq!(stats(Rows::Group), [(200.0, Some(0.75), 21)]);
+        assert_eq!(stats(Rows::Node), [(100.0, Some(0.5), 7), (100.0, Some(1.0), 7), (0.0, None, 7)]);
     }
 }

@@ -23,13 +23,15 @@ pub struct GetterCall {
     pub depth: usize,
     /// True if its getter still reports a result after the caller has left.
     pub finishes_getter: bool,
+    /// True if it is no read of the application.
+    pub is_uncounted: bool,
 }
 
 impl GetterCall {
     /// The call of a stream that has no others.
     #[must_use]
     pub fn only(group: Arc<str>) -> Self {
-        GetterCall { id: 0, group, depth: 0, finishes_getter: false }
+        GetterCall { id: 0, group, depth: 0, finishes_getter: false, is_uncounted: false }
     }
 }
 
@@ -99,7 +101,10 @@ impl Attempt {
         self.events.send(LoadEvent::Status { offer: self.offer, status });
     }
 
-    fn send_end(&self, result: Option<GetterResult>) {
+    fn send_end(&self, mut result: Option<GetterResult>) {
+        if let Some(GetterResult { answer: Ok(answer), .. }) = &mut result {
+            answer.is_uncounted |= self.call.is_uncounted;
+        }
         self.events.send(LoadEvent::Ended { offer: self.offer, result });
     }
 

@@ -24,6 +24,8 @@ pub struct SourceAnswer {
     pub version: Option<u64>,
     /// What the source says about the value.
     pub metadata: Metadata,
+    /// True if a client has only asked for the load in order to store this value, so that it stands for no miss.
+    pub is_uncounted: bool,
     /// The memory that the loader has reserved for the value.
     pub memory: ReservedMemory,
 }
@@ -61,13 +63,27 @@ impl SourceAnswer {
     /// A value, or "no such key", with its metadata.
     #[must_use]
     pub fn new(Loaded { outcome, ttl, version }: Loaded, metadata: Metadata) -> Self {
-        SourceAnswer { outcome: Some(outcome), ttl, version, metadata, memory: ReservedMemory::default() }
+        SourceAnswer {
+            outcome: Some(outcome),
+            ttl,
+            version,
+            metadata,
+            is_uncounted: false,
+            memory: ReservedMemory::default(),
+        }
     }
 
     /// The cached value is still current, and gets a new TTL. `metadata` replaces the cached metadata.
     #[must_use]
     pub fn not_modified(ttl: Option<Duration>, metadata: Metadata) -> Self {
-        SourceAnswer { outcome: None, ttl, version: None, metadata, memory: ReservedMemory::default() }
+        SourceAnswer {
+            outcome: None,
+            ttl,
+            version: None,
+            metadata,
+            is_uncounted: false,
+            memory: ReservedMemory::default(),
+        }
     }
 
     /// The answer without its metadata.

@@ -267,6 +267,8 @@ pub struct StoreRequest {
 pub struct PeekRequest {
     /// The key.
     pub key: Key,
+    /// True if it is for an application's read. The receiver then counts it like a fetch, and as a use of the entry.
+    pub is_read: bool,
 }
 
 /// See [`crate::peer::Request::PeekMany`].

@@ -67,6 +67,7 @@ mod suspension;
 mod tags;
 mod tags_and_flights;
 mod updates;
+mod uses;
 mod volume;
 mod waiting;
 mod warm;

@@ -36,11 +36,11 @@ impl RequestMessage for wire::PeekRequest {
     type Answer = wire::PeekResponse;
 
     fn new(Head { caller, group, .. }: Head, request: &PeekRequest, _: Instant) -> Self {
-        wire::PeekRequest { caller, group, key: request.key.to_bytes() }
+        wire::PeekRequest { caller, group, key: request.key.to_bytes(), is_read: request.is_read }
     }
 
     fn into_request(self, _: Instant) -> Result<(Head, PeekRequest), Status> {
-        let request = PeekRequest { key: key(self.key)? };
+        let request = PeekRequest { key: key(self.key)?, is_read: self.is_read };
         Ok((Head { caller: self.caller, group: self.group, deadline_ms: None }, request))
     }
 

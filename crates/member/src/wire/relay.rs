@@ -65,6 +65,7 @@ pub(crate) fn result_to_wire(
     };
     let now = Instant::now();
     let source_version = answer.as_ref().ok().and_then(|answer| answer.version);
+    let uncounted = answer.as_ref().is_ok_and(|answer| answer.is_uncounted);
     let found = answer.and_then(|mut answer| {
         let metadata = std::mem::take(&mut answer.metadata);
         let Loaded { outcome, ttl, .. } = answer.into_loaded()?;
@@ -75,7 +76,7 @@ pub(crate) fn result_to_wire(
         Ok(FetchOutcome::Found(Answer::new(Item { entry, metadata }, Source::Loader, true)))
     });
     let outcome = found.unwrap_or_else(|error| FetchOutcome::LoadError(error.into()));
-    wire::RelayedResult { attempt_id, result: Some(response(None, outcome, now)), source_version }
+    wire::RelayedResult { attempt_id, result: Some(response(None, outcome, now)), source_version, uncounted }
 }
 
 /// `None` if the attempt is declined.
@@ -85,7 +86,9 @@ pub(crate) fn result_from_wire(relayed: wire::RelayedResult) -> Option<Result<So
         FetchOutcome::Found(Answer { entry, metadata, .. }) => {
             let ttl = entry.remaining(now);
             let loaded = Loaded { outcome: entry.outcome, ttl, version: relayed.source_version };
-            Some(Ok(SourceAnswer::new(loaded, metadata)))
+            let mut answer = SourceAnswer::new(loaded, metadata);
+            answer.is_uncounted = relayed.uncounted;
+            Some(Ok(answer))
         }
         FetchOutcome::LoadError(failed) => Some(Err(failed.error)),
         FetchOutcome::UnknownGroup => None,

@@ -60,6 +60,8 @@ struct LoadConditions {
     may_hold: bool,
     /// Set if the load is conditional.
     revalidation: Option<Revalidation>,
+    /// See [`SourceAnswer::is_uncounted`]. It is known once the answer has arrived.
+    is_uncounted: bool,
 }
 
 impl LoadConditions {
@@ -69,6 +71,7 @@ impl LoadConditions {
         if let Some(revalidation) = &self.revalidation {
             revalidation.complete(&mut answer);
         }
+        self.is_uncounted = answer.is_uncounted;
         let metadata = std::mem::take(&mut answer.metadata);
         Ok((self, answer.into_loaded()?, metadata))
     }
@@ -286,6 +289,7 @@ impl Loads {
         let outcome = match loaded.and_then(|(sent, answer)| sent.complete(answer)) {
             Ok((sent, loaded, metadata)) => {
                 self.cache.count(Count::Loads);
+                self.cache.count_many(Count::UncountedLoads, sent.is_uncounted.into());
                 let (answer, not_kept) = self.keep_loaded(&miss.request, &sent, loaded, metadata);
                 self.cache.recorder.note_load(key, *hash, took, Ok(&answer), not_kept);
                 FlightOutcome::Answered(answer)
@@ -324,6 +328,7 @@ impl Loads {
             serves: state.serves(sent_at),
             is_asked: state.is_asked_by_peers(&request.key),
             may_hold: state.may_hold_load(&request.key),
+            is_uncounted: false,
             revalidation: if is_alone && !self.audit.needs_value(&state, &request.key, request.hash, sent_at)
             {
                 Revalidation::of(&request.key, &state, budget, sent_at)
@@ -418,7 +423,9 @@ impl Loads {
 
     /// Inserts a loaded entry into the main cache, unless it was purged since the load was sent.
     fn insert_loaded(&self, key: &Key, hash: u64, entry: &Item, sent: &LoadConditions) -> bool {
-        self.cache.keep_if(CacheKind::Main, key, hash, entry, Asked::Source(sent.purge_state), || {
+        let asked =
+            if sent.is_uncounted { Asked::Writer(sent.purge_state) } else { Asked::Source(sent.purge_state) };
+        self.cache.keep_if(CacheKind::Main, key, hash, entry, asked, || {
             sent.revalidation.as_ref().is_none_or(|it| it.is_from(&self.cache.state.load().caches))
         })
     }

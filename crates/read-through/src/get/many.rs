@@ -150,7 +150,7 @@ fn look_up(
     if has_entry && let Some(answer) = gets.refreshes.answer_and_refresh(&key, origin, now) {
         gets.cache.recorder.note(Event::Get, &key, origin, now);
         let get = GetInProgress::one_of_many(&gets.cache.recorder.counters, miss_count(origin));
-        get.end_with(count_for_answer(&answer));
+        get.end_answered(count_for_answer(&answer), answer.is_hit);
         return Lookup::Answered(Ok(answer));
     }
     Lookup::Missing { key, has_entry }

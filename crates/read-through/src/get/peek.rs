@@ -1,7 +1,7 @@
 //! Peeks: requests for what another node has cached, which never start a load there.
 //!
 //! Shortly after a ring change, a key's previous owners are asked for their copy before the loader is called, and in a
-//! group with zone copies, so are its other replicas. A Get that must not load asks the current owner in the same way.
+//! group with zone copies, so are its other replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use futures::{StreamExt, stream};
-use groupcache_cluster::answer::{Answer, GetError, GetFailure, Origin, Source};
+use groupcache_cluster::answer::{Answer, Source};
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::peer::{PeekManyRequest, PeekRequest, PeerError};
 use groupcache_cluster::rules;
@@ -19,7 +19,6 @@ use groupcache_cluster::stats::Count;
 use groupcache_cluster::view::{Place, View};
 use groupcache_ring::{Member, Version};
 use groupcache_store::metadata::Item;
-use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::cache::{Asked, LocalCache, time_before_load};
@@ -33,9 +32,6 @@ use crate::ttl::Ttls;
 
 mod peer_health;
 mod time_limits;
-
-/// The longest that a Get without loading waits for one owner: enough to transfer the largest value.
-const MAX_OWNER_TIME: Duration = Duration::from_secs(2);
 
 /// Keys in one call.
 const KEYS_PER_CALL: usize = 128;
@@ -60,36 +56,6 @@ struct PeekContext {
     /// How long one node may take.
     timeout: Duration,
     deadline: Instant,
-}
-
-/// Gets a key only if it is cached and fresh, on this node or on its owner.
-pub(crate) async fn get_without_loading(
-    cache: &LocalCache,
-    key: Key,
-    deadline: Instant,
-) -> Result<Option<Answer>, GetFailure> {
-    cache.wait_for_new_leases(&key, Origin::Client, deadline).await;
-    if let Some(answer) = cache.cached(key.as_bytes(), Origin::Client) {
-        return Ok(Some(answer));
-    }
-    // The fast path skips entries that are due for a refresh.
-    let now = cache.leases.clock().now();
-    if let Some(answer) = cache.state.load().fresh_answer(key.as_bytes(), Origin::Client, now) {
-        return Ok(Some(answer));
-    }
-    let view = cache.view().ok_or(GetError::NotReady)?;
-    let owners = view.failover_order(key.as_bytes());
-    for place in owners {
-        let Place::Peer(owner) = place else { break };
-        // Peeks have no keepalives, so half of the time is left for the second owner and the answer.
-        let start = Instant::now();
-        let limit = start + (deadline.saturating_duration_since(start) / 2).min(MAX_OWNER_TIME);
-        let call = cache.call_to_peer(view.version(), limit, PeekRequest { key: key.clone() });
-        if let Ok(reply) = cache.peers.ask(owner, call).await {
-            return Ok(reply.answer.map(|item| Answer::new(item, Source::Peer, false)));
-        }
-    }
-    if Instant::now() < deadline { Ok(None) } else { Err(GetError::DeadlineExceeded.into()) }
 }
 
 /// The other members that may have the key of a miss, the most promising one first.
@@ -289,7 +255,7 @@ impl Peeks {
         &PeekContext { version, deadline, .. }: &PeekContext,
     ) -> Result<Vec<Option<Item>>, PeerError> {
         if let [alone] = peeks {
-            let request = PeekRequest { key: alone.miss.request.key.clone() };
+            let request = PeekRequest { key: alone.miss.request.key.clone(), is_read: false };
             let call = self.cache.call_to_peer(version, deadline, request);
             return Ok(vec![self.cache.peers.ask(owner, call).await?.answer]);
         }

@@ -179,6 +179,11 @@ impl<'a> Record<'a> {
         self.header.counter.second()
     }
 
+    /// Counts a use that did not need its value.
+    pub fn note_use(&self, second: u32) {
+        self.header.counter.note(second);
+    }
+
     /// How much it is used, as of this second.
     pub fn usage(&self, second: u32) -> Usage {
         self.header.counter.usage(self.header.queue(), second)

@@ -41,7 +41,13 @@ impl CallOptions {
         lease: Option<&StreamLease>,
     ) -> Result<Self, CallError> {
         let calls = context.calls.of(context.caller);
-        let mode = if wanted.depth == 0 { ReadMode::Plain } else { ReadMode::Nested };
+        let mode = if wanted.uncounted {
+            ReadMode::Uncounted { may_load: true }
+        } else if wanted.depth == 0 {
+            ReadMode::Plain
+        } else {
+            ReadMode::Nested
+        };
         let target = OpenGroup::new(calls, wanted.group, mode)?;
         let OpenGroup { name, group, .. } = &target;
         if wanted.has_getter && group.is_key_value() {
@@ -77,7 +83,14 @@ impl CallOptions {
         self.loader.as_ref()?;
         let settings = self.target.group.settings();
         let finishes_getter = self.finishes_getter && settings.abandoned_loads == AbandonedLoads::Finish;
-        Some(GetterCall { id, group: Arc::clone(&settings.name), depth: self.depth, finishes_getter })
+        let is_uncounted = matches!(self.target.mode, ReadMode::Uncounted { .. });
+        Some(GetterCall {
+            id,
+            group: Arc::clone(&settings.name),
+            depth: self.depth,
+            finishes_getter,
+            is_uncounted,
+        })
     }
 
     /// Lends the answer for the key at `index` of a call, if that is wanted and possible.

@@ -105,7 +105,8 @@ impl SlowCall {
         context: &StreamContext,
         unsent: &UnsentResponses,
     ) -> Result<AnswerParts, CallError> {
-        let reader = Reader::open(context.calls.of(context.caller), &self.options.target.name)?;
+        let target = &self.options.target;
+        let reader = Reader::open(context.calls.of(context.caller), &target.name)?.with_mode(target.mode);
         match &self.missing {
             MissingKeys::Get(key) => {
                 let read = match queued_hit {

@@ -101,7 +101,7 @@ function groupRow(group) {
   const earlier = before?.uptime_ms < now.uptime_ms && before.groups.find(({ name }) => name === group.name);
   const rate = (counter) =>
     earlier ? (Math.max(0, group[counter] - earlier[counter]) * 1000) / (now.uptime_ms - before.uptime_ms) : NaN;
-  const hits = scaled(Math.min(100, (100 * rate("hits")) / (rate("gets") + rate("peer_gets"))), Infinity, [" %"]);
+  const hits = scaled(Math.min(100, (100 * rate("hits")) / rate("gets")), Infinity, [" %"]);
   const memory = `${size(group.bytes)} of ${size(group.max_bytes)}`;
   return [group.name, amount(rate("gets")), hits, amount(rate("loads")), amount(group.entries), memory];
 }
