@@ -40,14 +40,34 @@ export class GroupApi {
   }
 
   /** Waits up to `waitMs` for another caller's load. */
-  async get(key: string, waitMs: number, depth = 0): Promise<Answer> {
+  get(key: string, waitMs: number, depth: number): Promise<Answer> {
+    return this.#get(key, waitMs, depth, false);
+  }
+
+  /** Like `get`, in order to store a value that exists already. It is no read of the application. */
+  offer(key: string, waitMs: number): Promise<Answer> {
+    return this.#get(key, waitMs, 0, true);
+  }
+
+  /** Neither starts a load nor waits for one. */
+  getIfCached(key: string): Promise<Answer> {
+    return this.#getIfCached(key, false);
+  }
+
+  /** Like `getIfCached`, for the library's own checks. It is no read of the application. */
+  peek(key: string): Promise<Answer> {
+    return this.#getIfCached(key, true);
+  }
+
+  async #get(key: string, waitMs: number, depth: number, uncounted: boolean): Promise<Answer> {
     const { group } = this;
     const bytes = bytesOf(key);
     const end = performance.now() + waitMs;
     for (;;) {
-      const get = { group, key: bytes, depth, deadlineMs: Math.max(1, Math.ceil(end - performance.now())) };
+      const deadlineMs = Math.max(1, Math.ceil(end - performance.now()));
+      const get = { group, key: bytes, depth, uncounted, deadlineMs };
       // The node's deadline comes first, so that it asks no call to load that the client has given up.
-      const wait = { timeoutMs: get.deadlineMs + this.timeouts.nodeTimeoutMs };
+      const wait = { timeoutMs: deadlineMs + this.timeouts.nodeTimeoutMs };
       try {
         return answerOf(await this.#cluster.send(({ session }) => session.get(get, wait), { group, key }));
       } catch (error) {
@@ -63,10 +83,9 @@ export class GroupApi {
     }
   }
 
-  /** Neither starts a load nor waits for one. */
-  async getIfCached(key: string): Promise<Answer> {
+  async #getIfCached(key: string, uncounted: boolean): Promise<Answer> {
     const { group } = this;
-    const get = { group, key: bytesOf(key), onlyIfCached: true } as const;
+    const get = { group, key: bytesOf(key), onlyIfCached: true, uncounted } as const;
     const response = await this.#cluster.send(
       ({ lookups }) => lookups.call({ get }, { timeoutMs: LOOKUP_TIMEOUT_MS }),
       {

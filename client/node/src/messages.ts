@@ -48,6 +48,7 @@ export interface SessionCalls {
   calls: { id: number; deadlineMs?: number; key?: Uint8Array; keys?: object }[];
   hasGetter: boolean;
   finishesGetter: boolean;
+  uncounted: boolean;
   depth: number;
 }
 
@@ -120,7 +121,7 @@ export interface RemoveMatchingRequest {
 export interface StreamRequest {
   id: number;
   deadlineMs: number;
-  get?: { group: string; key: Uint8Array; onlyIfCached: true };
+  get?: { group: string; key: Uint8Array; onlyIfCached: true; uncounted: boolean };
   remove?: RemoveRequest;
 }
 

@@ -50,7 +50,7 @@ export class Results {
     for (let gets = 0; gets < MAX_LATE_GETS && view.ageMs < MAX_VIEW_AGE_MS; gets++) {
       let answer;
       try {
-        answer = await this.#api.get(key, MAX_VIEW_AGE_MS - view.ageMs);
+        answer = await this.#api.offer(key, MAX_VIEW_AGE_MS - view.ageMs);
       } catch (error) {
         return { outcome: "lost", reason: messageOf(error) };
       }
@@ -90,7 +90,7 @@ export class Results {
   async #checkSize(subject: string, key: string, bytes: number): Promise<void> {
     let answer;
     try {
-      answer = await this.#api.getIfCached(key);
+      answer = await this.#api.peek(key);
     } catch {
       // The next large value is checked again.
       return;

@@ -23,6 +23,8 @@ export interface Get {
   group: string;
   key: Uint8Array;
   depth: number;
+  /** True if it is no read of the application. */
+  uncounted: boolean;
   /** For the node. */
   deadlineMs: number;
 }
@@ -48,17 +50,17 @@ export class Session extends GrpcStream<SessionRequest, SessionResponse, Reply> 
   }
 
   /** Returns the node's answer, or its request to load the key. */
-  get({ group, key, depth, deadlineMs }: Get, wait: Wait): Promise<Reply> {
+  get({ group, key, depth, uncounted, deadlineMs }: Get, wait: Wait): Promise<Reply> {
     const id = ++this.#lastId;
     this.#lastGroup = group;
-    this.#callsOf(group, depth, key.length).push({ id, deadlineMs, key });
+    this.#callsOf(group, depth, uncounted, key.length).push({ id, deadlineMs, key });
     return this.wait(id, wait);
   }
 
   /** A node answers a call without keys at once, after it has read all that was sent before. */
   async probe(wait = this.#resultWait, group = this.#lastGroup): Promise<void> {
     const id = ++this.#lastId;
-    this.#callsOf(group, 0, 0).push({ id, keys: {} });
+    this.#callsOf(group, 0, false, 0).push({ id, keys: {} });
     try {
       await this.wait(id, wait);
     } catch (error) {
@@ -162,11 +164,11 @@ export class Session extends GrpcStream<SessionRequest, SessionResponse, Reply> 
     this.settle(id, answer);
   }
 
-  #callsOf(group: string, depth: number, keyBytes: number): SessionCalls["calls"] {
+  #callsOf(group: string, depth: number, uncounted: boolean, keyBytes: number): SessionCalls["calls"] {
     const { groups } = this.#requestFor(3 * group.length + keyBytes);
     let last = groups.at(-1);
-    if (last?.group !== group || last.depth !== depth) {
-      last = { group, calls: [], hasGetter: true, finishesGetter: true, depth };
+    if (last?.group !== group || last.depth !== depth || last.uncounted !== uncounted) {
+      last = { group, calls: [], hasGetter: true, finishesGetter: true, uncounted, depth };
       groups.push(last);
     }
     return last.calls;

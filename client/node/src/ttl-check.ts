@@ -50,7 +50,7 @@ export class TtlCheck {
   /** Returns the entry's whole lifetime, unless it cannot be read or was replaced. */
   async #keptMs(key: string, entry: NewEntry): Promise<number | undefined> {
     try {
-      const answer = await this.#api.getIfCached(key);
+      const answer = await this.#api.peek(key);
       const isSame = answer.kind === "entry" && Buffer.compare(answer.entry.body, entry.body) === 0;
       return isSame ? (answer.ageSeconds + answer.ttlSeconds) * 1000 : undefined;
     } catch {

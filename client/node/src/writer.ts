@@ -82,7 +82,7 @@ export class Writer {
 
   async #isJustStored<T>({ key, format }: Write<T>, isSame: (cached: T) => boolean): Promise<boolean> {
     try {
-      const answer = await this.#api.getIfCached(key);
+      const answer = await this.#api.peek(key);
       return answer.kind === "entry" && answer.ageSeconds === 0 && isSame(format.decode(answer.entry));
     } catch {
       // The removal replaces an undecodable entry, and reports an outage.
@@ -103,7 +103,7 @@ export class Writer {
   async #store<T>(subject: string, { key, signal }: Write<T>, entry: NewEntry): Promise<Answer | undefined> {
     let answer;
     try {
-      answer = await this.#api.get(key, this.#api.timeouts.nodeTimeoutMs);
+      answer = await this.#api.offer(key, this.#api.timeouts.nodeTimeoutMs);
     } catch (error) {
       this.#reportOutage(subject, error);
       return undefined;

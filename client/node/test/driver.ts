@@ -49,6 +49,10 @@ async function call([verb, key = "", value = "", ttl]: string[]): Promise<string
       const found = await group.getOrLoad(key, () => load(key), optionsOf(key));
       return [found === MISSING ? "missing" : `=${found}`];
     }
+    case "read": {
+      const found = await group.getIfCached(key, { codec: TEXT });
+      return [found === undefined ? "missing" : `=${found}`];
+    }
     case "hits":
       return [String(group.stats().hits)];
     case "set":

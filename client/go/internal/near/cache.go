@@ -19,7 +19,7 @@ import (
 
 const (
 	// A Copy, and its share of otter's structures.
-	entryOverheadBytes = 288
+	entryOverheadBytes = 304
 	// A string header, and the rounding of its allocation.
 	stringOverheadBytes = 32
 
@@ -56,6 +56,9 @@ type Copy struct {
 	checked  atomic.Uint64
 	lease    *validity
 	purges   *tombstones
+	// Where its hits are counted, and from when a report may name its key.
+	unreported *groupHits
+	sampleDue  atomic.Int64
 }
 
 // Aged returns the result with the age and TTL that it has now.
@@ -151,16 +154,21 @@ func (c *Cache) GetNow(key string) *Copy {
 	return c.get(key, Now)
 }
 
-func (c *Cache) get(key string, now func() Instant) *Copy {
+func (c *Cache) get(key string, readClock func() Instant) *Copy {
 	if c == nil {
 		return nil
 	}
 	deletions := c.deletions.Load()
 	entry, ok := c.copies.GetEntryQuietly(key)
-	if !ok || !entry.Value.isValid(key, now()) || c.wasDeleted(key, entry.Value, deletions) {
+	if !ok {
+		return nil
+	}
+	now := readClock()
+	if !entry.Value.isValid(key, now) || c.wasDeleted(key, entry.Value, deletions) {
 		return nil
 	}
 	entry.Value.lease.markUsed()
+	entry.Value.countHit(key, now)
 	if entry.Value.sampleHit(c.Evictions() > 0) {
 		c.copies.GetIfPresent(key)
 	}

@@ -52,6 +52,7 @@ type Lease struct {
 	// nil until the first renewal.
 	validity      *validity
 	groups        map[string]*borrowed
+	hits          map[string]*groupHits
 	recalledBelow uint64
 	// The sequence of the last invalidation.
 	handled  uint64
@@ -104,13 +105,14 @@ func (l *Lease) Store(cache *Cache, group, key string, result *wire.Result, loan
 		return
 	}
 	c := &Copy{
-		Result:   *result,
-		stored:   now.monotonic,
-		expires:  never,
-		tags:     loan.Tags,
-		sequence: loan.Sequence,
-		lease:    l.validity,
-		purges:   b.purges,
+		Result:     *result,
+		stored:     now.monotonic,
+		expires:    never,
+		tags:       loan.Tags,
+		sequence:   loan.Sequence,
+		lease:      l.validity,
+		purges:     b.purges,
+		unreported: l.hitsOf(group),
 	}
 	c.checked.Store(loan.Sequence)
 	if loan.TTLMillis > 0 {

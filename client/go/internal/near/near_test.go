@@ -259,3 +259,39 @@ func TestInvalidCopiesMakeRoomForNewKeys(t *testing.T) {
 		})
 	}
 }
+
+func TestEachHitIsReportedOnceAndTheSampleMovesOnToOtherKeys(t *testing.T) {
+	h := newHolder(t)
+	h.Renew(h.now, 20_000, h.now)
+	for i := range 100 {
+		h.store(fmt.Sprint(i), 0)
+	}
+	for _, step := range []struct{ millis, first, keys int }{{0, 0, 64}, {300, 64, 36}, {9_999, 0, 0}, {10_000, 0, 64}} {
+		if reports := h.TakeHits(); len(reports) != 0 {
+			t.Fatalf("got %v without hits", reports)
+		}
+		h.now = after(uint64(step.millis))
+		for i := range 200 {
+			h.expect(fmt.Sprint(i%100), true)
+		}
+		h.expect("missing", false)
+		report := h.TakeHits()[0]
+		if report.Group != "g" || report.Hits != 200 || len(report.Keys) != step.keys ||
+			step.keys > 0 && string(report.Keys[0]) != fmt.Sprint(step.first) {
+			t.Errorf("after %d ms: %v", step.millis, report)
+		}
+	}
+}
+
+func TestTheLastReportFollowsTheReleaseAndHasFewLongKeys(t *testing.T) {
+	h := newHolder(t)
+	for i := range 64 {
+		key := fmt.Sprintf("%4096d", i)
+		h.store(key, 0)
+		h.expect(key, true)
+	}
+	h.Release()
+	if report := h.TakeHits()[0]; report.Hits != 64 || len(report.Keys) != 2 {
+		t.Errorf("%d hits and %d keys", report.Hits, len(report.Keys))
+	}
+}

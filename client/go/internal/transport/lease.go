@@ -76,10 +76,12 @@ func (l *streamLease) take(now time.Time, borrows bool) *cachepb.LeaseRequest {
 	switch l.state {
 	case heartbeatDue:
 		request.Heartbeat = true
+		request.NearHits = l.copies.TakeHits()
 		l.state = heartbeatSent
 		l.sentAt = now
 	case releaseDue:
 		request.Release = true
+		request.NearHits = l.copies.TakeHits()
 		l.state = leaseDetached
 		l.id = nil
 	}

@@ -124,6 +124,14 @@ public final class Group<V> {
         return near != null ? futureOf(near) : reader().one(threads(), key, Mode.IF_CACHED, null);
     }
 
+    /**
+     * Like {@link #getIfCachedAsync}, for checks such as a health probe. It always asks a node, which counts it neither
+     * in the hit ratio nor as a use of the entry.
+     */
+    public CompletableFuture<Optional<V>> peekAsync(String key) {
+        return reader().one(threads(), key, Mode.PEEK, null);
+    }
+
     /** Like {@link #get}, for any number of keys. */
     public Results<V> getMany(Collection<String> keys) {
         return await(executor -> reader().many(executor, keys, null));

@@ -62,7 +62,7 @@ record Reader<V>(Handle<V> handle) {
             EncodedResult encoded = EncodedResult.of(handle, result);
             AtomicReference<LoadOutcome> ended = new AtomicReference<>();
             Loader loader = attempts -> ended.set(encoded.end(attempts.get(0)));
-            Query query = handle.query(Mode.LOAD).with(Mode.LOAD, false);
+            Query query = handle.query(Mode.OFFER).with(Mode.OFFER, false);
             future.after(
                     handle.engine().transport().read(query, keys, loader),
                     outcomes -> future.succeed(afterOffer(key, ended.get(), outcomes.get(0))));

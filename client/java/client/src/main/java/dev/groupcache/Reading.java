@@ -58,7 +58,7 @@ final class Reading<V> {
             try {
                 record(keys.get(i), outcome);
             } catch (GroupcacheException undecodable) {
-                if (query.mode() == Query.Mode.IF_CACHED) {
+                if (query.mode().waitsForNoLoad()) {
                     handle.state().misses.increment();
                 } else if (loader == null || !isFromNode(outcome)) {
                     recordFailure(keys.get(i), undecodable);
@@ -108,7 +108,7 @@ final class Reading<V> {
 
     /** A read that waits for no load may still get the failure of one. */
     private boolean isMiss(Failure failure) {
-        return query.mode() == Query.Mode.IF_CACHED
+        return query.mode().waitsForNoLoad()
                 && (failure.reason().equals(Failure.LOADER_FAILED)
                         || (query.hasFallback() && failure.meansNoNodeCanServe()));
     }

@@ -33,10 +33,12 @@ final class CachedOnlyGet implements Slots.Waiter {
 
     @Override
     public void admit() {
+        // The call on the stream is the one that counts as a read.
         GetRequest request = GetRequest.newBuilder()
                 .setGroup(read.query.group())
                 .setKey(ByteString.copyFromUtf8(read.keys.get(0)))
                 .setOnlyIfCached(true)
+                .setUncounted(true)
                 .build();
         connection.call(connection.unaryReads, Method.GET, request, read.deadline, this::onReply);
     }

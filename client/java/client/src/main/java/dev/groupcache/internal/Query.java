@@ -23,7 +23,15 @@ public record Query(
         /** It offers its getter to the key's owner. */
         LOAD,
         /** It runs its getter without asking a node. */
-        DIRECT
+        DIRECT,
+        /** Like {@link #IF_CACHED}, but it is no read of the application. */
+        PEEK,
+        /** Like {@link #LOAD}, but it is no read of the application: its getter returns a value to store. */
+        OFFER;
+
+        public boolean waitsForNoLoad() {
+            return this == IF_CACHED || this == PEEK;
+        }
     }
 
     public Query with(Mode otherMode, boolean fallsBack) {

@@ -23,7 +23,7 @@ final class Reads {
     void start(Read read) {
         if (read.query.mode() == Query.Mode.DIRECT) {
             directLoads.load(read, IntStream.range(0, read.keys.size()).boxed().toList());
-        } else if (read.query.mode() == Query.Mode.IF_CACHED) {
+        } else if (read.query.mode().waitsForNoLoad()) {
             CachedOnlyGet.start(pool, read, routeOf(read, 0));
             fetchOne(read);
         } else if (read.keys.size() == 1) {

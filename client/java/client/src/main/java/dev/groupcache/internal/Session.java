@@ -256,10 +256,12 @@ final class Session {
 
     private static SessionCalls.Builder groupFor(StreamCall call, List<SessionCalls.Builder> groups) {
         Query query = call.read.query;
-        boolean hasGetter = query.mode() == Query.Mode.LOAD;
+        boolean hasGetter = query.mode() == Query.Mode.LOAD || query.mode() == Query.Mode.OFFER;
+        boolean uncounted = query.mode() == Query.Mode.PEEK || query.mode() == Query.Mode.OFFER;
         for (SessionCalls.Builder group : groups) {
             if (group.getGroup().equals(query.group())
                     && group.getHasGetter() == hasGetter
+                    && group.getUncounted() == uncounted
                     && group.getBorrow() == call.borrows
                     && group.getDepth() == query.depth()) {
                 return group;
@@ -269,6 +271,7 @@ final class Session {
                 .setGroup(query.group())
                 .setHasGetter(hasGetter)
                 .setFinishesGetter(hasGetter)
+                .setUncounted(uncounted)
                 .setBorrow(call.borrows)
                 .setDepth(query.depth());
         groups.add(group);

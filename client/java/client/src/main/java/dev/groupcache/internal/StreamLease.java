@@ -79,6 +79,9 @@ final class StreamLease {
             lease.resumes++;
             request.setResume(Resume.newBuilder().setLeaseId(lease.id).setAttempt(lease.resumes));
         }
+        if (lease != null && (state == State.HEARTBEAT_DUE || state == State.RELEASE_DUE)) {
+            request.addAllNearHits(lease.copies.takeHits());
+        }
         requested = true;
         unacknowledged = 0;
         if (state == State.HEARTBEAT_DUE) {

@@ -241,7 +241,7 @@ final class CacheStore {
     private void checkSize(Location at, Entry.Encoded value) {
         int size = value.bytes().length;
         if (size > largestChecked.get() && size > largestChecked.getAndAccumulate(size, Math::max)) {
-            at.group().getIfCachedAsync(at.key()).thenAccept(cached -> {
+            at.group().peekAsync(at.key()).thenAccept(cached -> {
                 if (cached.isEmpty()) {
                     counts.notCached("it has over 1 MiB, which is probably more than the group's maxValueBytes");
                 }

@@ -48,7 +48,7 @@ final class HealthCheck {
         for (String group : groups) {
             reads.put(
                     group,
-                    client.group(group, Codec.bytes()).withTimeout(timeout).getIfCachedAsync("health"));
+                    client.group(group, Codec.bytes()).withTimeout(timeout).peekAsync("health"));
         }
         Map<String, String> errors = new TreeMap<>();
         for (String group : groups) {

@@ -24,6 +24,8 @@ import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Supplier;
 import org.springframework.boot.autoconfigure.AutoConfigurationPackage;
 import org.springframework.boot.autoconfigure.ImportAutoConfiguration;
+import org.springframework.cache.Cache;
+import org.springframework.cache.CacheManager;
 import org.springframework.cache.annotation.CacheEvict;
 import org.springframework.cache.annotation.CachePut;
 import org.springframework.cache.annotation.Cacheable;
@@ -42,6 +44,7 @@ public final class SpringDriver {
     private static final PrintStream OUTPUT = System.out;
 
     private final Service service;
+    private final Cache cache;
     private final GroupcacheClient client;
     private final String group;
     private final Executor threads = Executors.newCachedThreadPool();
@@ -108,8 +111,9 @@ public final class SpringDriver {
         public void removeUser(String key) {}
     }
 
-    private SpringDriver(Service service, GroupcacheClient client, String group) {
+    private SpringDriver(Service service, Cache cache, GroupcacheClient client, String group) {
         this.service = service;
+        this.cache = cache;
         this.client = client;
         this.group = group;
     }
@@ -130,7 +134,8 @@ public final class SpringDriver {
             context.refresh();
             GroupcacheClient client = context.getBean(GroupcacheClient.class);
             client.awaitReady(START_TIMEOUT);
-            new SpringDriver(context.getBean(Service.class), client, arguments[1]).serve();
+            Cache cache = context.getBean(CacheManager.class).getCache(CACHE);
+            new SpringDriver(context.getBean(Service.class), cache, client, arguments[1]).serve();
         }
         System.exit(0);
     }
@@ -161,6 +166,10 @@ public final class SpringDriver {
         switch (verb) {
             case "get" -> {
                 String value = service.get(arguments.get(0), () -> load(arguments.get(0)));
+                return value == null ? " missing" : " =" + value;
+            }
+            case "read" -> {
+                String value = cache.get(arguments.get(0), String.class);
                 return value == null ? " missing" : " =" + value;
             }
             case "get-user" -> {

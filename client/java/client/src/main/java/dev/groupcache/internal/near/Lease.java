@@ -4,14 +4,19 @@ package dev.groupcache.internal.near;
 import com.google.protobuf.ByteString;
 import groupcache.v1.Lending.Invalidation;
 import groupcache.v1.Lending.Loan;
+import groupcache.v1.Lending.NearHits;
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 
 /** It belongs to the I/O thread. */
 public final class Lease {
+    private static final int MAX_SAMPLED_BYTES = 8 << 10;
+
     private final Validity validity = new Validity();
     private final Map<String, Borrowed> groups = new HashMap<>();
+    private final Map<String, Hits> hitsByGroup = new HashMap<>();
     private long handled;
     private boolean released;
 
@@ -45,6 +50,27 @@ public final class Lease {
         return used;
     }
 
+    /** The hits since the last call, also after a release. */
+    public List<NearHits> takeHits() {
+        List<NearHits> reports = new ArrayList<>();
+        int bytes = 0;
+        for (Map.Entry<String, Hits> group : hitsByGroup.entrySet()) {
+            int count = group.getValue().takeCount();
+            if (count == 0) {
+                continue;
+            }
+            NearHits.Builder report = NearHits.newBuilder().setGroup(group.getKey());
+            for (ByteString key : group.getValue().takeKeys()) {
+                if (bytes + key.size() <= MAX_SAMPLED_BYTES) {
+                    bytes += key.size();
+                    report.addKeys(key);
+                }
+            }
+            reports.add(report.setHits(count).build());
+        }
+        return reports;
+    }
+
     /** Keeps the answer to a call, if its loan still holds (C5). */
     public void store(NearCache cache, String group, ByteString key, byte[] value, Loan loan, Moment sent) {
         if (released || loan.getSequence() < validity.recalledBelow) {
@@ -53,7 +79,8 @@ public final class Lease {
         Borrowed borrowed = borrowed(group);
         if (!borrowed.removals.cover(key, List.of(), loan.getSequence())) {
             borrowed.cache = cache;
-            cache.put(key.toStringUtf8(), new Copy(key, value, loan, sent, validity, borrowed.purges));
+            Hits hits = hitsByGroup.computeIfAbsent(group, name -> new Hits());
+            cache.put(key.toStringUtf8(), new Copy(key, value, loan, sent, validity, borrowed.purges, hits));
         }
     }
 

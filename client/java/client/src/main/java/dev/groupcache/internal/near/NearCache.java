@@ -35,7 +35,11 @@ public final class NearCache {
     public Copy get(String key) {
         long deletionsBefore = deletions.get();
         Copy copy = copies.getIfPresent(key);
-        if (copy == null || !copy.isValid(Moment.now())) {
+        if (copy == null) {
+            return null;
+        }
+        Moment now = Moment.now();
+        if (!copy.isValid(now)) {
             return null;
         }
         // A Remove does not wait for an expired lease. So its invalidation and a renewal may both have arrived between
@@ -43,7 +47,7 @@ public final class NearCache {
         if (deletions.get() != deletionsBefore && copies.policy().getIfPresentQuietly(key) != copy) {
             return null;
         }
-        copy.markUsed();
+        copy.countHit(now);
         return copy;
     }
 
