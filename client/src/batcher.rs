@@ -102,6 +102,13 @@ impl Batcher {
         answer.unwrap_or_else(|_| Err(CallError::Failed(Failure::StreamLost("stream closed".to_owned()))))
     }
 
+    /// Has the next message report these hits of a near cache without leases.
+    pub(crate) fn report_near_hits(&self, group: &str, hits: u32) {
+        let mut calls = self.calls.lock();
+        let unreported = calls.near_hits.entry(group.to_owned()).or_default();
+        *unreported = unreported.saturating_add(hits);
+    }
+
     /// True if a stream takes calls.
     pub(crate) fn is_open(&self) -> bool {
         self.calls.lock().is_open()

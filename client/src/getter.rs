@@ -231,6 +231,11 @@ impl Getter {
         Getter(Arc::new(GetterState { view: Some(view), ..state }))
     }
 
+    /// True if it is [`Getter::offering`] a result, so that its call is no read of the application.
+    pub(crate) fn is_offer(&self) -> bool {
+        self.0.view.is_some()
+    }
+
     /// Returns false, and records that the getter has declined, if its view is too old for one of these attempts (V4).
     pub(crate) fn accept(&self, attempts: &[LoadAttempt]) -> bool {
         let Some(age) = self.0.view.as_ref().map(SourceView::age) else { return true };

@@ -6,9 +6,10 @@
 //! The client does not know which group names are aliases of each other, so a write invalidates the key in every group.
 //! In unrelated groups this costs one extra miss.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -45,8 +46,8 @@ pub(crate) struct NearCache {
     max_age: Duration,
     /// Values of at least this size are counted immediately, because a few hundred of them would exceed the capacity.
     large_bytes: u64,
-    /// Every group name that has had an entry.
-    groups: RwLock<BTreeSet<String>>,
+    /// Every group name that has had an entry, with the hits that no node has heard of yet.
+    groups: RwLock<BTreeMap<String, Arc<AtomicU32>>>,
     hasher: RandomState,
     /// The number of writes through this client, per partition.
     write_counts: Box<[AtomicU64]>,
@@ -57,6 +58,7 @@ struct Entry {
     lookup: Lookup,
     stored_at: Instant,
     expires_at: Instant,
+    group_hits: Arc<AtomicU32>,
 }
 
 /// A cache miss, with the write count of the key's partition at the time of the lookup.
@@ -104,9 +106,17 @@ impl NearCache {
         let miss = self.miss(group, key);
         let now = Instant::now();
         match self.entries.get(&miss.name).filter(|entry| now < entry.expires_at) {
-            Some(entry) => Ok(entry.lookup.aged(now.duration_since(entry.stored_at))),
+            Some(entry) => {
+                entry.group_hits.fetch_add(1, Ordering::Relaxed);
+                Ok(entry.lookup.aged(now.duration_since(entry.stored_at)))
+            }
             None => Err(miss),
         }
+    }
+
+    /// The hits in a group since the last call.
+    pub(crate) fn take_hits(&self, group: &str) -> u32 {
+        self.groups.read().get(group).map_or(0, |hits| hits.swap(0, Ordering::Relaxed))
     }
 
     /// To be called before the key is requested from a node.
@@ -126,13 +136,14 @@ impl NearCache {
         if ttl.is_zero() || answer.source == Source::Stale || !is_unchanged() {
             return;
         }
-        if !self.groups.read().contains(group) {
-            self.groups.write().insert(group.to_owned());
-        }
+        let known = self.groups.read().get(group).cloned();
+        let group_hits =
+            known.unwrap_or_else(|| self.groups.write().entry(group.to_owned()).or_default().clone());
         let stored_at = Instant::now();
         let lookup = lookup.detached();
         let is_large = lookup.bytes.as_ref().is_some_and(|bytes| bytes.len() as u64 >= self.large_bytes);
-        self.entries.insert(miss.name.clone(), Entry { lookup, stored_at, expires_at: stored_at + ttl });
+        self.entries
+            .insert(miss.name.clone(), Entry { lookup, stored_at, expires_at: stored_at + ttl, group_hits });
         if is_large {
             self.entries.run_pending_tasks();
         }
@@ -165,7 +176,7 @@ impl Drop for InvalidateOnDrop<'_> {
                 for key in keys {
                     self.near.write_counts[self.near.partition(key)].fetch_add(1, Ordering::AcqRel);
                 }
-                for group in &*self.near.groups.read() {
+                for group in self.near.groups.read().keys() {
                     keys.iter().for_each(|key| self.near.entries.invalidate(&entry_name(group, key)));
                 }
             }

@@ -68,6 +68,8 @@ pub(super) struct Calls {
     /// The group of the last call, for probes.
     probe_group: Option<String>,
     probe_id: Option<u64>,
+    /// The hits of a near cache without leases, by group, for the next message.
+    pub(super) near_hits: BTreeMap<String, u32>,
 }
 
 impl Calls {
@@ -104,12 +106,14 @@ impl Calls {
         self.pending.insert(id, PendingCall::new(caller, keys, getter.cloned()));
         let call = wire::BatchCall { id, deadline_ms, wanted: Some(wanted) };
         self.queued += 1;
+        let uncounted = getter.is_some_and(Getter::is_offer);
         let trace = TraceContext::current();
         let traceparent = trace.as_ref().map_or("", |trace| trace.parent.as_str());
         let mut recent = self.queue.iter_mut().rev().take(GROUPS_SEARCHED);
         match recent.find(|queued| {
             queued.group == group
                 && queued.has_getter == has_getter
+                && queued.uncounted == uncounted
                 && queued.depth == depth
                 && queued.traceparent == traceparent
         }) {
@@ -117,6 +121,7 @@ impl Calls {
             None => self.queue.push_back(wire::SessionCalls {
                 traceparent: traceparent.to_owned(),
                 tracestate: trace.as_ref().map(|trace| trace.state.clone()).unwrap_or_default(),
+                uncounted,
                 ..group_calls(group, has_getter, depth, vec![call])
             }),
         }
@@ -214,6 +219,7 @@ impl Calls {
                 self.queue.push_front(wire::SessionCalls {
                     traceparent: group.traceparent.clone(),
                     tracestate: group.tracestate.clone(),
+                    uncounted: group.uncounted,
                     ..group_calls(&group.group, group.has_getter, group.depth, rest)
                 });
             }
@@ -225,7 +231,13 @@ impl Calls {
         if let Some(last) = groups.last() {
             self.probe_group.get_or_insert_default().clone_from(&last.group);
         }
-        let message = stream.take_message(groups);
+        let mut message = stream.take_message(groups);
+        if let Some(message) = &mut message {
+            while let Some((group, hits)) = self.near_hits.pop_first() {
+                let report = wire::NearHits { group, hits, keys: Vec::new() };
+                message.lease.get_or_insert_default().near_hits.push(report);
+            }
+        }
         self.wake_writer(number);
         message
     }

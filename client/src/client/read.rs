@@ -174,11 +174,20 @@ impl<'a> Read<'a> {
         CallOptions { group: self.group, getter: self.getter, depth: self.depth }
     }
 
+    /// A near cache without leases has no heartbeats, so its hits go with the misses of their group.
+    fn report_near_hits(&self, node: &Connection) {
+        let hits = self.client.inner.near.as_ref().map_or(0, |near| near.take_hits(self.group));
+        if hits > 0 {
+            node.batcher.report_near_hits(self.group, hits);
+        }
+    }
+
     async fn send_get(
         &self,
         node: Arc<Connection>,
         key: &Bytes,
     ) -> Result<(cache::GetResponse, Option<Loans>), Failure> {
+        self.report_near_hits(&node);
         match node.batcher.call(self.options(), Wanted::Key(key.clone()), self.deadline).await {
             Ok((CallAnswer::Get(response), loans)) => Ok((response, loans)),
             Ok((CallAnswer::Failed(failure), _)) => Err(failure.into()),
@@ -200,6 +209,7 @@ impl<'a> Read<'a> {
         keys: &[&Bytes],
     ) -> Result<(Vec<cache::KeyResult>, Option<Loans>), Failure> {
         let wanted = Wanted::Keys(cache::Keys { keys: copy_keys(keys), packed: true });
+        self.report_near_hits(&node);
         let (results, loans) = match node.batcher.call(self.options(), wanted, self.deadline).await {
             Ok((CallAnswer::GetMany(results), loans)) => (results, loans),
             Ok((CallAnswer::Failed(failure), _)) => return Err(failure.into()),

@@ -140,13 +140,13 @@ async fn a_group_without_a_budget_gets_the_rest_of_the_memory_and_reports_its_cu
     assert!(metrics.contains(r#"groupcache_predicted_hit_ratio{group="users",memory="0.5x"} 0.7"#));
 }
 
-async fn start_three_nodes(settings: Value) -> Cluster {
+pub(crate) async fn start_three_nodes(settings: Value) -> Cluster {
     let configuration = to_wire(&serde_json::from_value(settings).unwrap());
     Cluster::start(3, Configuration { staleness_bound_ms: 2_000, ..configuration }).await
 }
 
 /// The Gets and the hit ratio of the only group, summed over the nodes as by `groupcachectl sizing`.
-async fn gets_and_hit_ratio(cluster: &Cluster) -> (f64, f64) {
+pub(crate) async fn gets_and_hit_ratio(cluster: &Cluster) -> (f64, f64) {
     let mut sum = GroupPrediction { loads: vec![0.0; 4], ..GroupPrediction::default() };
     for node in &cluster.nodes {
         let predicted = SizingServiceClient::new(channel(node.data).await).predict(PredictRequest {}).await;

@@ -34,6 +34,7 @@ mod go_processes;
 mod grpc_calls;
 mod grpc_tools;
 mod handover;
+mod hit_ratio;
 mod hits;
 mod hostile;
 mod http1;

@@ -36,6 +36,7 @@ pub(crate) struct Stub {
     pub(crate) deadline_ms: u64,
     pub(crate) depth: u32,
     pub(crate) finishes_getter: bool,
+    pub(crate) uncounted: bool,
 }
 
 impl Stub {
@@ -58,6 +59,7 @@ impl Stub {
             deadline_ms: 0,
             depth: 0,
             finishes_getter: false,
+            uncounted: false,
         }
     }
 
@@ -70,6 +72,7 @@ impl Stub {
             has_getter,
             depth: self.depth,
             finishes_getter: self.finishes_getter,
+            uncounted: self.uncounted,
             ..Default::default()
         }];
         self.requests.unbounded_send(SessionRequest { groups, ..Default::default() }).unwrap();

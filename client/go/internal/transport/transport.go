@@ -230,7 +230,8 @@ func (t *Transport) get(
 	if options.Near == nil {
 		to.spread = t.hotKeys.recordRead(to.hash, len(t.pool.table.Load().spreadOver(to)))
 	}
-	query := wire.Query{Header: wire.Header{Depth: depthOf(ctx)}, Key: key}
+	_, isOffer := options.Getter.(*offer)
+	query := wire.Query{Header: wire.Header{Depth: depthOf(ctx), Uncounted: isOffer}, Key: key}
 	var outcome reply
 	failure := t.try(ctx, deadline, to, options.retryPolicy(query.Depth), func(c *connection) *Failure {
 		t.read(ctx, deadline, c, options, &query, &outcome)
@@ -322,10 +323,10 @@ func readUnary(ctx context.Context, deadline time.Time, c *connection, query *wi
 	return reply{result: result, failure: FromMessage(result.Failure), timeout: timeout}
 }
 
-// IsCached reports whether a key has a fresh value. It neither starts a load nor waits for one.
+// IsCached reports whether a key has a fresh value. It neither starts a load nor waits for one, and counts as no read.
 func (t *Transport) IsCached(ctx context.Context, group, key string) (bool, *Failure) {
 	deadline := deadlineOf(ctx, t.pool.config.ReadTimeout)
-	request := &cachepb.GetRequest{Group: group, Key: []byte(key), OnlyIfCached: true}
+	request := &cachepb.GetRequest{Group: group, Key: []byte(key), OnlyIfCached: true, Uncounted: true}
 	var response cachepb.GetResponse
 	failure := t.try(ctx, deadline, routeOf(key), retryPolicy{failsOver: (*Failure).unavailable}, func(c *connection) *Failure {
 		if failure := c.acquire(ctx, deadline, c.unaryReads); failure != nil {

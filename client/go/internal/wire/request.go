@@ -30,6 +30,7 @@ const (
 	groupTraceState     = 6
 	groupDepth          = 7
 	groupFinishesGetter = 8
+	groupUncounted      = 9
 
 	callID       = 1
 	callDeadline = 2
@@ -45,6 +46,7 @@ type Header struct {
 	Group     string
 	HasGetter bool
 	Borrow    bool
+	Uncounted bool
 	Depth     uint8
 	// Trace is nil unless the call is sampled.
 	Trace *Trace
@@ -140,6 +142,9 @@ func (r *Request) beginGroup(header Header) {
 	if header.HasGetter {
 		r.calls = appendVarint(r.calls, groupHasGetter, 1)
 		r.calls = appendVarint(r.calls, groupFinishesGetter, 1)
+	}
+	if header.Uncounted {
+		r.calls = appendVarint(r.calls, groupUncounted, 1)
 	}
 	if header.Depth > 0 {
 		r.calls = appendVarint(r.calls, groupDepth, uint64(header.Depth))
