@@ -25,7 +25,7 @@ pub enum Language {
 /// The clients of this release.
 const LANGUAGES: [Language; 6] = [Rust, Go, Python, Java, Node, Spring];
 
-/// What only some drivers support. All have `get`, `set`, `remove`, `remove-canceled` and `hits`.
+/// What only some drivers support. All have `get`, `read`, `set`, `remove`, `remove-canceled` and `hits`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
     /// A leased near cache.
@@ -79,6 +79,8 @@ pub const FAILED_REFRESHES: Row = Row { needs: &[], slow: &[] };
 pub const FAILED_REMOVALS: Row = Row { needs: &[], slow: &[] };
 /// A removal is called when its caller has already been canceled.
 pub const CANCELED_REMOVALS: Row = Row { needs: &[], slow: &[] };
+/// The cluster shows the hit ratio that the application counts.
+pub const HIT_RATIO: Row = Row { needs: &[], slow: &[Spring] };
 /// No removed value is read, through faults of clients and nodes.
 pub const STALE_READS: Row = Row { needs: &[], slow: &[] };
 /// The same through a rollback and an upgrade.

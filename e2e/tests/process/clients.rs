@@ -13,6 +13,7 @@ mod failed_removals;
 mod fleet;
 mod frozen;
 mod getters;
+mod hit_ratio;
 mod late_writes;
 mod missed_removes;
 mod postgres_removals;
