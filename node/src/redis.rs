@@ -4,6 +4,7 @@
 //! of a missing key loads it: nil means that the source has no such key, never that the source has failed.
 //!
 //! * `session`: one connection. `input`: read-ahead. `queue`: concurrent commands and the order of their replies.
+//! * `kept_input`: input that waits for the client, and so may cost it its connection.
 //! * `work`: drives the input and the queue while the session waits. `abandoned`: commands whose client has left.
 //! * `request`: parses commands, and rejects invalid ones with Redis's messages. `reply`: encodes replies.
 //! * `output`: the encoded replies until they are written. `transaction_reply`: collects the reply to EXEC.
@@ -25,6 +26,7 @@ mod commands;
 pub mod database;
 mod draft;
 mod input;
+mod kept_input;
 mod key_list;
 mod keys;
 mod output;
@@ -164,14 +166,15 @@ impl RedisServer {
                 }
                 let unsent = UnsentResponses::new(&server.outgoing);
                 let _connected = server.statistics.connect();
-                let mut session = Session::new(RedisServer::clone(&server), unsent.clone(), accepted.io);
+                let mut session =
+                    Session::new(RedisServer::clone(&server), unsent.clone(), accepted.io, accepted.address);
                 let served = pin!(async {
                     if let Err(error) = session.serve(closing).await {
                         tracing::debug!(port = limits.port, %error, "a connection ended early");
                     }
                 });
                 let served = pin!(CURRENT_CONNECTION.scope(accepted.queued, served));
-                listener::run_unless_stalled(served, unsent.stalled(), accepted.address, &limits, &metrics)
+                listener::run_unless_stalled(served, unsent.stalled(accepted.address), &limits, &metrics)
                     .await;
             }
         };

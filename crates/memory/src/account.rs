@@ -5,6 +5,7 @@
 //! hold the memory that their answer to the other needs.
 
 use crate::budget::Budget;
+use crate::holders::Holders;
 use crate::table_budget::{Table, TableBudget};
 use crate::working_memory::{Purpose, WorkingMemory};
 
@@ -33,6 +34,8 @@ pub struct MemoryAccount {
     pub client_responses: Budget,
     /// Responses to other nodes, until they are sent. They have a floor.
     pub peer_responses: Budget,
+    /// Those of them for which the node waits. Only other such responses reclaim their memory.
+    pub peer_holders: Holders,
     /// The tables of groups and feeds. They have no ceiling until one is set.
     pub tables: TableBudget,
 }
@@ -45,17 +48,22 @@ impl MemoryAccount {
     #[must_use]
     pub fn new(floor: u64) -> Self {
         let working = WorkingMemory::unlimited();
+        let peer_holders = Holders::of_peers();
+        let for_clients = |floor| Budget::within(&working, floor, Some(working.holders()));
+        // Calls wait here because of a source or another node, so no client pays for that.
+        let for_loads = |floor| Budget::within(&working, floor, None);
         MemoryAccount {
-            requests: Budget::within(&working, 0),
-            messages: Budget::within(&working, 0),
-            loads: Budget::within(&working, floor),
-            fetches: Budget::within(&working, 0),
-            batches: Budget::within(&working, 0),
-            zone_batches: Budget::within(&working, 0),
-            peer_batches: Budget::within(&working, 0),
-            waiting_values: Budget::within(&working, 0),
-            client_responses: Budget::within(&working, floor),
-            peer_responses: Budget::within(&working, floor),
+            requests: for_clients(0),
+            messages: for_clients(0),
+            loads: for_loads(floor),
+            fetches: for_loads(0),
+            batches: for_loads(0),
+            zone_batches: for_loads(0),
+            peer_batches: for_loads(0),
+            waiting_values: for_clients(0),
+            client_responses: for_clients(floor),
+            peer_responses: Budget::within(&working, floor, Some(&peer_holders)),
+            peer_holders,
             working,
             tables: TableBudget::unlimited(),
         }

@@ -5,24 +5,22 @@
 
 use std::future::pending;
 use std::sync::Arc;
-use std::time::Duration;
 
 use groupcache_ring::hash::xxh64;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use crate::budget::queues::{Claim, Queues};
+use crate::holders::Holders;
 use crate::refusals::Refusals;
+use crate::retry::retry_until;
 use crate::working_memory::{Purpose, WorkingMemory};
 
 mod backlog;
 mod queues;
 #[cfg(test)]
 mod tests;
-
-/// How often a waiting call looks for memory that other uses have freed. They wake nobody, which keeps them cheap.
-const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Those who share a queue and its part of the memory: usually the calls of one group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -80,18 +78,20 @@ impl Budget {
     /// A budget with only this much memory of its own.
     #[must_use]
     pub fn fixed(bytes: u64) -> Self {
-        Budget::new(bytes, None)
+        Budget::new(Queues::new(bytes, None, None), None)
     }
 
-    /// A budget that takes from the working memory what it holds beyond its `floor`.
-    pub(crate) fn within(memory: &WorkingMemory, floor: u64) -> Self {
-        Budget::new(floor, Some(memory))
+    /// A budget that takes from the working memory what it holds beyond its `floor`. Calls that wait for it reclaim
+    /// memory from these `holders`.
+    pub(crate) fn within(memory: &WorkingMemory, floor: u64, holders: Option<&Holders>) -> Self {
+        let queues = Queues::new(floor, Some(memory.charge(Purpose::Value)), holders.cloned());
+        Budget::new(queues, Some(memory.refusals().clone()))
     }
 
-    fn new(floor: u64, memory: Option<&WorkingMemory>) -> Self {
+    fn new(queues: Queues, refusals: Option<Refusals>) -> Self {
         Budget(Arc::new(Shared {
-            queues: Mutex::new(Queues::new(floor, memory.map(|memory| memory.charge(Purpose::Value)))),
-            refusals: memory.map(|memory| memory.refusals().clone()),
+            queues: Mutex::new(queues),
+            refusals,
             retrying: tokio::sync::Mutex::new(()),
         }))
     }
@@ -156,10 +156,17 @@ impl Budget {
             return pending().await;
         }
         let _turn = self.0.retrying.lock().await;
-        loop {
-            sleep(RETRY_INTERVAL).await;
-            self.0.queues.lock().grant_waiting();
-        }
+        // The call that had the turn before may have looked just now.
+        let mut is_first = true;
+        retry_until(|| {
+            if !std::mem::take(&mut is_first) {
+                let mut queues = self.0.queues.lock();
+                queues.reclaim();
+                queues.grant_waiting();
+            }
+            false
+        })
+        .await;
     }
 }
 

@@ -1,5 +1,6 @@
 //! Counts the calls and connections that a node has refused, so that an operator learns of each and of its reason.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,6 +41,8 @@ pub struct Tally {
     pub count: u64,
     /// The time of the last one.
     pub last: Option<Instant>,
+    /// Its client, if that was to blame.
+    pub client: Option<SocketAddr>,
 }
 
 /// The refusals of a node. Cheap to clone; clones share them.
@@ -62,9 +65,13 @@ pub(crate) struct WaitTimer {
 impl Refusals {
     /// Counts one refusal.
     pub fn count(&self, reason: Reason) {
+        self.count_client(reason, None);
+    }
+
+    /// Counts one for which this client is to blame.
+    pub fn count_client(&self, reason: Reason, client: Option<SocketAddr>) {
         let mut tally = self.0.by_reason[reason as usize].lock();
-        tally.count += 1;
-        tally.last = Some(Instant::now());
+        *tally = Tally { count: tally.count + 1, last: Some(Instant::now()), client };
     }
 
     /// The refusals so far, by the label of their reason.

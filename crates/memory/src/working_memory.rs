@@ -9,10 +9,12 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{Mutex, Notify};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use crate::byte_counter::{ByteCounter, CountedBytes};
+use crate::holders::{Demand, Holders, MOMENT};
 use crate::refusals::{Reason, Refusals};
+use crate::retry::retry_until;
 
 /// The last 1/16 of the memory is for the calls of open connections. Whatever may wait for long leaves it free.
 const RESERVE_DIVISOR: usize = 16;
@@ -66,10 +68,8 @@ const SPARE_DIVISOR: usize = 8;
 /// The records of refused streams may take 1/32 of the memory.
 const REFUSED_STREAMS_DIVISOR: usize = 32;
 
-/// Send buffers leave 1/8 of the memory free.
-const SOCKET_RESERVE_DIVISOR: usize = 8;
-
-/// Connections ask for a loan when they leave less than 1/4 of the memory without it to calls.
+/// Connections ask for a loan when they leave less than 1/4 of the memory without it to calls. Send buffers leave as
+/// much.
 const HEADROOM_DIVISOR: usize = 4;
 
 /// Connections keep optional memory for their whole life only while less than 1/4 of the memory is in use.
@@ -80,9 +80,6 @@ const MIN_ROOM_BYTES: usize = 128 << 10;
 
 /// Loans change in steps of this size, because each change resizes caches.
 const LOAN_STEP_BYTES: usize = 4 << 20;
-
-/// How often the first of the waiting calls looks for memory. Releasing a charge wakes nobody, which keeps it cheap.
-const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long [`WorkingMemory::wait_for_headroom`] waits. Longer, a slow source would hold up the reads of other groups.
 const MAX_HEADROOM_WAIT: Duration = Duration::from_secs(1);
@@ -134,6 +131,7 @@ struct Counters {
     extra_calls: ByteCounter,
     covers_sockets: AtomicBool,
     refusals: Refusals,
+    holders: Holders,
     /// Each is held by the first of those that wait.
     first_call: Mutex<()>,
     first_invalidation: Mutex<()>,
@@ -190,6 +188,12 @@ impl WorkingMemory {
     #[must_use]
     pub fn refusals(&self) -> &Refusals {
         &self.0.refusals
+    }
+
+    /// The clients for which the node waits while they hold some of this memory.
+    #[must_use]
+    pub fn holders(&self) -> &Holders {
+        &self.0.holders
     }
 
     /// The memory that should be borrowed from the caches. A backlog of calls alone does not raise it.
@@ -250,7 +254,15 @@ impl WorkingMemory {
         let first =
             if purpose == Purpose::Invalidation { &self.0.first_invalidation } else { &self.0.first_call };
         let mut charge = self.charge(purpose);
-        if !self.wait_until(first, deadline, || charge.try_resize(bytes)).await {
+        let since = Instant::now();
+        let attempt = || {
+            let fits = charge.try_resize(bytes);
+            if !fits && since.elapsed() >= MOMENT {
+                self.reclaim(bytes, Some(deadline));
+            }
+            fits
+        };
+        if !self.wait_until(first, deadline, attempt).await {
             self.0.refusals.count(Reason::Memory);
             return None;
         }
@@ -268,19 +280,17 @@ impl WorkingMemory {
         self.wait_until(&self.0.first_for_headroom, deadline, || self.has_headroom()).await;
     }
 
+    /// Asks slow clients for memory when none is free. False if they have none.
+    fn reclaim(&self, bytes: usize, deadline: Option<Instant>) -> bool {
+        self.0.holders.reclaim(Demand { bytes: bytes as u64, room: 0, since: Instant::now(), deadline })
+    }
+
     /// Waits behind the others who need `first`, and then until `is_ready`. False at the deadline.
-    async fn wait_until(
-        &self,
-        first: &Mutex<()>,
-        deadline: Instant,
-        mut is_ready: impl FnMut() -> bool,
-    ) -> bool {
+    async fn wait_until(&self, first: &Mutex<()>, deadline: Instant, is_ready: impl FnMut() -> bool) -> bool {
         let _timer = self.0.refusals.begin_wait();
         let wait = async {
             let _turn = first.lock().await;
-            while !is_ready() {
-                sleep(RETRY_INTERVAL).await;
-            }
+            retry_until(is_ready).await;
         };
         timeout_at(deadline, wait).await.is_ok()
     }
@@ -424,7 +434,7 @@ impl WorkingMemory {
             Purpose::Load if self.used_for(purpose) <= limit / MIN_LOADS_DIVISOR => false,
             Purpose::Load => self.used_for(purpose) / LOADS_PER_FREE_BYTE > self.free(),
             Purpose::RefusedStreams => self.used_for(purpose) > limit / REFUSED_STREAMS_DIVISOR,
-            Purpose::Socket => self.free() < limit / SOCKET_RESERVE_DIVISOR,
+            Purpose::Socket => self.free() < limit / HEADROOM_DIVISOR,
             Purpose::LoaderWindow => self.used_for(purpose) > self.free() / FREE_BYTES_PER_WINDOW_BYTE,
             Purpose::Refresh => self.used_for(purpose) > self.free() / FREE_BYTES_PER_REFRESH_BYTE,
             Purpose::Spare => self.taken() > limit / 2 || self.used_for(purpose) > limit / SPARE_DIVISOR,
@@ -500,17 +510,16 @@ impl Charge {
         self.try_resize(self.bytes() + more)
     }
 
-    /// The same for a connection, which waits while the caches are making room for it.
+    /// The same for a connection, which waits while the caches or slow clients are making room for it.
     #[must_use]
     pub async fn grow_with_loan(&mut self, more: usize) -> bool {
-        while !self.try_grow(more) {
-            if !self.budget.expects_loan() {
-                return false;
-            }
-            // Boxed, so that the future of a connection has no space for a timer.
-            Box::pin(sleep(RETRY_INTERVAL)).await;
-        }
-        true
+        let mut has_grown = false;
+        retry_until(|| {
+            has_grown = self.try_grow(more);
+            has_grown || !(self.budget.expects_loan() || self.budget.reclaim(more, None))
+        })
+        .await;
+        has_grown
     }
 
     /// Charges for this many multiplexed calls of one connection, and returns whether it may start another. It may

@@ -79,19 +79,24 @@ impl Acceptor for TcpListener {
 
 /// A TCP connection that needs no handshake.
 pub fn accepted_tcp(stream: TcpStream, budget: WorkingMemory) -> Opening {
-    let io = prepare_socket(stream, budget);
+    let io = prepare_socket(stream, budget, None);
     Box::pin(std::future::ready(Ok(Accepted { io, caller: None, address: None, queued: None })))
 }
 
-/// Sets the options of an accepted socket, and bounds its send buffer if that counts against `budget`.
+/// Sets the options of an accepted socket, and bounds its send buffer if that counts against `budget`. That of
+/// a `client` may be reclaimed.
 #[cfg_attr(not(target_os = "linux"), allow(unused_variables, clippy::needless_pass_by_value))]
-pub(crate) fn prepare_socket(stream: TcpStream, budget: WorkingMemory) -> Box<dyn Socket> {
+pub(crate) fn prepare_socket(
+    stream: TcpStream,
+    budget: WorkingMemory,
+    client: Option<SocketAddr>,
+) -> Box<dyn Socket> {
     if let Err(error) = tune(&stream) {
         tracing::debug!(%error, "a connection's socket could not be tuned");
     }
     #[cfg(target_os = "linux")]
     if budget.covers_sockets() {
-        return Box::new(send_buffer::BoundedSocket::new(stream, budget));
+        return Box::new(send_buffer::BoundedSocket::new(stream, budget, client));
     }
     Box::new(stream)
 }

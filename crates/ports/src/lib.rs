@@ -13,6 +13,7 @@
 //! * `http2`: serves HTTP/2, and charges for its buffers. [`frame_size`]: the size of its frames.
 //! * [`frames`]: length-prefixed messages without HTTP.
 //! * [`outgoing`]: charges responses to the memory account, and disconnects clients that do not read.
+//! * [`slow_clients`]: names the clients that are cut off.
 //! * [`spare_buffers`]: makes idle connections free their buffers.
 //! * [`waiting_calls`]: keeps streams free for the calls that others wait for.
 //! * [`metrics`]: counts connections.
@@ -39,5 +40,6 @@ pub mod refusal;
 pub mod secured;
 pub mod serving;
 pub mod shared_port;
+pub mod slow_clients;
 pub mod spare_buffers;
 pub mod waiting_calls;

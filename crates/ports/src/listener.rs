@@ -5,9 +5,8 @@
 use std::error::Error;
 use std::future::Future;
 use std::io;
-use std::net::SocketAddr;
 use std::pin::{Pin, pin};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -38,7 +37,6 @@ use crate::serving::{ConnectionService, Endpoints, FramedCalls, LastUse, MAX_HEA
 use crate::waiting_calls::WaitingCalls;
 use groupcache_memory::refusals::Reason;
 use groupcache_memory::working_memory::{Charge, Purpose};
-use groupcache_process::log_limiter::LogLimiter;
 
 pub mod admission;
 pub mod client_listener;
@@ -166,7 +164,7 @@ async fn serve_connection(opening: Opening, mut charge: Charge, port: Arc<OpenPo
         }
         (Protocol::Http2, _) => serve_http2(stream, http_service(connection, queued, &port), &port).boxed(),
     };
-    run_unless_stalled(Pin::new(&mut served), unsent.stalled(), address, limits, metrics).await;
+    run_unless_stalled(Pin::new(&mut served), unsent.stalled(address), limits, metrics).await;
 }
 
 fn http_service(
@@ -267,16 +265,11 @@ fn limit_http2(http: &mut http2::Builder<CallTasks>, limits: Limits) {
         .max_send_buf_size(MAX_SEND_BUFFER_BYTES);
 }
 
-/// Names each host with slow readers once a minute.
-static SLOW_READER_WARNINGS: LazyLock<LogLimiter> =
-    LazyLock::new(|| LogLimiter::new(Duration::from_secs(60)));
-
 /// Runs a connection until it ends, or aborts it if its client stops reading. The connection is borrowed, because the
 /// future of an `async fn` stores its arguments twice.
 pub async fn run_unless_stalled(
     connection: Pin<&mut impl Future<Output = ()>>,
     stalled: impl Future<Output = ()>,
-    client: Option<SocketAddr>,
     limits: &Limits,
     metrics: &ConnectionMetrics,
 ) {
@@ -284,13 +277,7 @@ pub async fn run_unless_stalled(
         biased;
         () = connection => {}
         // Its calls and their responses are dropped.
-        () = poll_on_wake(stalled) => {
-            metrics.count_slow_reader(limits.port);
-            if SLOW_READER_WARNINGS.is_due(client.map(|address| address.ip())) {
-                let client = client.map(tracing::field::display);
-                tracing::warn!(port = limits.port, client, "closed a connection because its client is not reading");
-            }
-        }
+        () = poll_on_wake(stalled) => metrics.count_slow_reader(limits.port),
     }
 }
 

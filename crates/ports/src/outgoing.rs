@@ -5,9 +5,12 @@
 //! that wait for a permit or for the rest of their call. `calls` bounds small responses and calls that have no response
 //! yet.
 
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -17,14 +20,16 @@ use http::{Extensions, Response};
 use parking_lot::Mutex;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::frame_size::DEFAULT_FRAME_BYTES;
 use crate::outgoing::body::TrackedBody;
 use crate::outgoing::buffered::BufferReservation;
 use crate::outgoing::calls::RunningCall;
+use crate::slow_clients;
 use groupcache_memory::account::MemoryAccount;
 use groupcache_memory::budget::{Budget, GroupId, IfLate, Reservation};
+use groupcache_memory::holders::{GRACE, Held, Hold, Holders};
 use groupcache_memory::refusals::Reason;
 use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
 
@@ -40,13 +45,6 @@ pub const SMALL_BYTES: usize = 4 << 10;
 /// How long a response may make no progress. A client only has to read one chunk in that time.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The stall timeout under memory pressure, that is, while other responses wait for a permit.
-const PRESSURE_STALL_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Minimum average read rate under memory pressure, so that a few slow clients cannot hold the memory that all others
-/// need.
-const PRESSURE_BYTES_PER_SECOND: u64 = 1 << 20;
-
 /// Interval between checks for stalled responses.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -59,6 +57,8 @@ pub struct Outgoing {
     account: Arc<MemoryAccount>,
     /// That for responses to clients, or to peers.
     budget: Budget,
+    /// Those for which it waits.
+    holders: Holders,
     /// The size of the budget of each connection.
     share: u64,
     rejected: Arc<AtomicU64>,
@@ -76,13 +76,15 @@ impl Outgoing {
     #[must_use]
     pub fn of(account: MemoryAccount, share: u64) -> Self {
         let budget = account.client_responses.clone();
+        let holders = account.working.holders().clone();
         // A queue leaves as much free as it holds.
-        Outgoing { account: Arc::new(account), budget, share: 2 * share, rejected: Arc::default() }
+        Outgoing { account: Arc::new(account), budget, holders, share: 2 * share, rejected: Arc::default() }
     }
 
     /// The memory for responses to other nodes.
     pub(crate) fn for_peers(self) -> Self {
-        Outgoing { budget: self.account.peer_responses.clone(), ..self }
+        let holders = self.account.peer_holders.clone();
+        Outgoing { budget: self.account.peer_responses.clone(), holders, ..self }
     }
 
     /// The memory for all work in flight. It has no limit until one is set.
@@ -178,6 +180,8 @@ struct Inner {
     /// Locked only briefly, and only by this connection.
     responses: Mutex<Vec<Weak<SendProgress>>>,
     added: Notify,
+    /// Ends the connection because of what it holds beside its responses.
+    cut_off: Notify,
     /// Responses are sent in chunks of this size, and each sent chunk counts as progress. Each is one HTTP/2 frame.
     chunk_bytes: AtomicUsize,
     /// The number of calls in progress.
@@ -193,30 +197,10 @@ struct Inner {
 /// The progress of a large response that is being sent.
 #[derive(Debug)]
 struct SendProgress {
-    started: Instant,
-    last_progress: Mutex<Instant>,
+    hold: Hold,
     permits: Vec<SendPermit>,
     /// The stream of Gets that it belongs to.
     stream: Option<AbortHandle>,
-}
-
-impl SendProgress {
-    fn touch(&self) {
-        *self.last_progress.lock() = Instant::now();
-    }
-
-    /// Whether the client reads this response too slowly.
-    fn is_stalled(&self, is_under_pressure: bool) -> bool {
-        let still = self.last_progress.lock().elapsed();
-        if !is_under_pressure {
-            return still > STALL_TIMEOUT;
-        }
-        let bytes: usize = self.permits.iter().map(|permit| permit.bytes).sum();
-        let time =
-            PRESSURE_STALL_TIMEOUT + Duration::from_secs_f64(bytes as f64 / PRESSURE_BYTES_PER_SECOND as f64);
-        // Without permits, this is a stream of small responses, which may run indefinitely.
-        still > PRESSURE_STALL_TIMEOUT || (bytes > 0 && self.started.elapsed() > time)
-    }
 }
 
 impl UnsentResponses {
@@ -229,6 +213,7 @@ impl UnsentResponses {
                 share,
                 responses: Mutex::default(),
                 added: Notify::new(),
+                cut_off: Notify::new(),
                 chunk_bytes: AtomicUsize::new(DEFAULT_FRAME_BYTES),
                 running: AtomicUsize::new(0),
                 open_streams: AtomicUsize::new(0),
@@ -415,51 +400,71 @@ impl UnsentResponses {
         // Skips empty parts.
         IoSlice::advance_slices(&mut parts, 0);
         while !parts.is_empty() {
-            match io.write_vectored(parts).await? {
-                0 => return Err(io::ErrorKind::WriteZero.into()),
-                written => IoSlice::advance_slices(&mut parts, written),
+            let written = io.write_vectored(parts).await?;
+            if written == 0 {
+                return Err(io::ErrorKind::WriteZero.into());
             }
-            progress.touch();
+            IoSlice::advance_slices(&mut parts, written);
+            progress.hold.advance(written);
         }
         io.flush().await
     }
 
-    /// Returns when the client reads a response too slowly.
-    pub async fn stalled(&self) {
+    /// Makes [`Self::stalled`] return.
+    pub fn cut_off(&self) {
+        self.shared.cut_off.notify_one();
+    }
+
+    /// Returns when the connection must end because this client reads too slowly.
+    pub async fn stalled(&self, client: Option<SocketAddr>) {
+        let report = || slow_clients::report_reader(self.budget().refusals(), client);
+        tokio::select! {
+            biased;
+            () = self.shared.cut_off.notified() => report(),
+            () = self.watch_responses(report) => {}
+        }
+    }
+
+    async fn watch_responses(&self, report: impl Fn()) {
         loop {
-            let in_progress = self.in_progress();
-            if in_progress.is_empty() {
+            if self.in_progress().is_empty() {
                 self.shared.added.notified().await;
                 // No response stalls sooner, and those that follow meanwhile do not each wake the task.
                 sleep(STALL_CHECK_INTERVAL).await;
                 continue;
             }
-            let outgoing = &self.shared.outgoing;
-            let is_under_pressure = outgoing.budget.has_waiting();
-            let is_exhausted = !self.budget().allows_extra_call() || self.budget().is_congested();
-            // Small responses have no permits, but hold their calls' reservations.
-            let is_stalled = |progress: &Arc<SendProgress>| {
-                progress.is_stalled(is_under_pressure || (is_exhausted && progress.permits.is_empty()))
-                    || self.blocks_other_streams(progress)
+            let Ok(stalled) = timeout(STALL_CHECK_INTERVAL, poll_fn(|cx| self.poll_stalled(cx))).await else {
+                continue;
             };
-            let stalled: Vec<_> = in_progress.into_iter().filter(is_stalled).collect();
-            if !stalled.is_empty() {
-                self.budget().refusals().count(Reason::SlowReader);
-                if !self.abort_streams(&stalled) {
-                    return;
-                }
+            report();
+            if !self.abort_streams(&stalled) {
+                return;
             }
             drop(stalled);
             sleep(STALL_CHECK_INTERVAL).await;
         }
     }
 
-    /// Whether this is a stream's response that does not move, while other calls may wait for its part of the share.
-    fn blocks_other_streams(&self, progress: &SendProgress) -> bool {
-        progress.stream.is_some()
-            && self.shared.running.load(Ordering::Relaxed) > 1
-            && self.shared.share.has_waiting()
-            && progress.last_progress.lock().elapsed() > PRESSURE_STALL_TIMEOUT
+    /// The responses that are given up. It wakes the task only for those whose memory a call has asked for.
+    fn poll_stalled(&self, cx: &mut Context<'_>) -> Poll<Vec<Arc<SendProgress>>> {
+        let mut stalled = self.in_progress();
+        stalled.retain(|progress| {
+            let idle_time = progress.hold.idle_time();
+            progress.hold.poll_cut_off(&self.shared.outgoing.holders, cx).is_ready()
+                || idle_time > STALL_TIMEOUT
+                || (idle_time > GRACE && self.blocks_other_calls(progress))
+        });
+        if stalled.is_empty() { Poll::Pending } else { Poll::Ready(stalled) }
+    }
+
+    /// Whether a response is in the way of calls that cannot ask for its memory.
+    fn blocks_other_calls(&self, progress: &SendProgress) -> bool {
+        // Small responses hold the places of their calls, and further calls are refused instead of waiting.
+        let blocks_new_calls = progress.permits.is_empty()
+            && (!self.budget().allows_extra_call() || self.budget().is_congested());
+        let blocks_other_streams =
+            progress.stream.is_some() && self.calls() > 1 && self.shared.share.has_waiting();
+        blocks_new_calls || blocks_other_streams
     }
 
     /// Ends the streams of stalled responses, because a proxy may carry other clients on the same connection. Returns
@@ -480,13 +485,8 @@ impl UnsentResponses {
     }
 
     fn start_sending(&self, permits: Vec<SendPermit>) -> Arc<SendProgress> {
-        let started = Instant::now();
-        let progress = Arc::new(SendProgress {
-            started,
-            last_progress: Mutex::new(started),
-            permits,
-            stream: self.stream.clone(),
-        });
+        let hold = Hold::new(Held::Response, permits.iter().map(|permit| permit.bytes as u64).sum());
+        let progress = Arc::new(SendProgress { hold, permits, stream: self.stream.clone() });
         let mut responses = self.shared.responses.lock();
         if responses.len() >= CLEAN_UP_AT {
             responses.retain(|progress| progress.strong_count() > 0);
@@ -512,15 +512,22 @@ mod tests {
     /// Catches: a client that reads just a little now and then, and so holds memory that all others are waiting for.
     #[tokio::test(start_paused = true)]
     async fn a_response_must_be_read_faster_while_others_wait() {
-        let unsent = UnsentResponses::new(&Outgoing::new(64 << 20));
-        let permit = unsent.reserve("g", 4 << 20, Instant::now()).await.expect("there is memory");
-        let progress = unsent.start_sending(permit.into_iter().collect());
-        for second in 1..=8 {
-            sleep(Duration::from_secs(1)).await;
-            *progress.last_progress.lock() = Instant::now();
-            assert_eq!(progress.is_stalled(true), second > 5, "after {second} s");
-            assert!(!progress.is_stalled(false), "after {second} s");
-        }
+        let account = MemoryAccount::new(0);
+        account.working.set_limit(0);
+        let outgoing = Outgoing::of(account, 1 << 20);
+        let slow = UnsentResponses::new(&outgoing);
+        let permit = slow.reserve("g", 4 << 20, Instant::now()).await.expect("it may overdraw");
+        let progress = slow.start_sending(permit.into_iter().collect());
+        let reader = tokio::spawn(async move {
+            let mut stalled = std::pin::pin!(slow.stalled(None));
+            while timeout(Duration::from_millis(100), &mut stalled).await.is_err() {
+                progress.hold.advance(1_000);
+            }
+        });
+        sleep(2 * STALL_TIMEOUT).await;
+        assert!(!reader.is_finished());
+        let deadline = Instant::now() + Duration::from_secs(1);
+        assert!(UnsentResponses::new(&outgoing).reserve("g", 4 << 20, deadline).await.is_ok());
     }
 
     /// Catches: a connection with many calls that takes all the places in the queue.

@@ -7,6 +7,7 @@
 mod large_pages;
 mod long;
 mod mix;
+mod slow_clients;
 
 use std::fs;
 use std::io::{self, Read, Write};

@@ -1,35 +1,33 @@
 //! Reserves the memory for requests. A large one waits for it before it is read, so that it stays in its socket.
 //!
-//! Clients that stall within their requests could keep that memory from all others. So a request that arrives slowly is
-//! aborted while others wait.
+//! An incomplete request is a [`Hold`], so it is aborted if it arrives slowly while other calls wait.
 
 use std::fmt;
 use std::future::poll_fn;
 use std::mem;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use groupcache_memory::account::MemoryAccount;
 use groupcache_memory::budget::{self, Budget, GroupId, IfLate, PermitError};
 use groupcache_memory::byte_counter::ByteCounter;
+use groupcache_memory::holders::{Held, Hold};
 use groupcache_memory::refusals::{Reason, Refusals};
 use groupcache_memory::working_memory::WorkingMemory;
+use groupcache_ports::connection::Connection;
 use groupcache_ports::deadlines::{MAX_DEADLINE, deadline};
+use groupcache_ports::slow_clients;
+use http::Extensions;
 use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::time::{Instant, Sleep, sleep};
 
 /// Requests up to this size are not counted. That covers nearly all, and a thousand of them take only a few megabytes.
 const SMALL_BYTES: usize = 4 << 10;
-
-/// While other requests lack memory, an incomplete request must receive this many bytes per interval.
-const MIN_BYTES_PER_INTERVAL: usize = 1 << 20;
-const INTERVAL: Duration = Duration::from_secs(5);
 
 /// The memory for requests. Cheap to clone; clones share it.
 #[derive(Clone, Debug)]
@@ -42,8 +40,6 @@ struct Shared {
     working: WorkingMemory,
     /// What the clients of waiting requests may have sent. It is in buffers of the kernel or of the HTTP/2 library.
     unread: ByteCounter,
-    /// The number of times that a request has found no memory.
-    shortages: AtomicU64,
 }
 
 /// The memory budget for a request or its response is exhausted.
@@ -79,6 +75,7 @@ pub(crate) struct Reservation {
     /// Holds that memory while it waits for more. The mutex only makes this type `Sync`.
     growing: Option<Mutex<BoxFuture<'static, Result<budget::Reservation, PermitError>>>>,
     progress: Option<Progress>,
+    client: Option<SocketAddr>,
 }
 
 impl fmt::Debug for Reservation {
@@ -90,11 +87,9 @@ impl fmt::Debug for Reservation {
 /// The progress of a partially received request.
 #[derive(Debug)]
 struct Progress {
-    deadline: Instant,
-    interval: Pin<Box<Sleep>>,
-    /// The bytes received and the number of shortages at the start of the interval.
+    timeout: Pin<Box<Sleep>>,
+    hold: Hold,
     received: usize,
-    shortages: u64,
 }
 
 impl Incoming {
@@ -111,7 +106,6 @@ impl Incoming {
             messages: account.messages.clone(),
             working: account.working.clone(),
             unread: ByteCounter::default(),
-            shortages: AtomicU64::new(0),
         }))
     }
 
@@ -132,8 +126,9 @@ impl Incoming {
     }
 
     /// An empty reservation for the commands of a connection.
-    pub(crate) fn commands(&self) -> Reservation {
-        self.reservation(Kind::Commands, self.0.requests.empty_reservation(GroupId::default()))
+    pub(crate) fn commands(&self, client: Option<SocketAddr>) -> Reservation {
+        let reserved = self.0.requests.empty_reservation(GroupId::default());
+        Reservation { client, ..self.reservation(Kind::Commands, reserved) }
     }
 
     /// An empty reservation for the messages of a stream.
@@ -147,18 +142,24 @@ impl Incoming {
     }
 
     fn reservation(&self, kind: Kind, reserved: budget::Reservation) -> Reservation {
-        Reservation { incoming: self.clone(), kind, reserved, growing: None, progress: None }
+        Reservation { incoming: self.clone(), kind, reserved, growing: None, progress: None, client: None }
     }
 }
 
 impl Reservation {
+    /// Remembers the client of a request, to name it if it is too slow.
+    pub(crate) fn note_client(&mut self, request: &Extensions) {
+        self.client = request.get::<Connection>().and_then(|connection| connection.address);
+    }
+
+    /// Its size.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.reserved.bytes()
+    }
+
     /// Grows to `bytes` if that needs no waiting.
     pub(crate) fn try_grow_to(&mut self, bytes: usize) -> bool {
-        if self.growing.is_none() && (bytes <= SMALL_BYTES || self.reserved.try_grow(bytes as u64)) {
-            return true;
-        }
-        self.incoming.0.shortages.fetch_add(1, Ordering::Relaxed);
-        false
+        self.growing.is_none() && (bytes <= SMALL_BYTES || self.reserved.try_grow(bytes as u64))
     }
 
     /// Waits until it has grown to `bytes`. After an error it holds nothing.
@@ -233,31 +234,30 @@ impl Reservation {
     /// Polls for a receive timeout. Call it whenever the rest of a request is pending, with the bytes `received` so
     /// far.
     pub(crate) fn poll_timeout(&mut self, received: usize, cx: &mut Context<'_>) -> Poll<ReceiveError> {
-        let shortages = self.incoming.0.shortages.load(Ordering::Relaxed);
+        let bytes = self.reserved.bytes();
         let progress = self.progress.get_or_insert_with(|| Progress {
-            deadline: Instant::now() + MAX_DEADLINE,
-            interval: Box::pin(sleep(INTERVAL)),
+            timeout: Box::pin(sleep(MAX_DEADLINE)),
+            hold: Hold::new(Held::Request, bytes),
             received,
-            shortages,
         });
-        let receive_error = loop {
-            ready!(progress.interval.as_mut().poll(cx));
-            let now = Instant::now();
-            if now >= progress.deadline {
-                break ReceiveError::Timeout;
-            }
-            let is_needed = shortages != progress.shortages || self.reserved.budget().has_waiting();
-            if self.reserved.bytes() > 0 && is_needed && received < progress.received + MIN_BYTES_PER_INTERVAL
-            {
-                break ReceiveError::Slow;
-            }
-            progress.received = received;
-            progress.shortages = shortages;
-            progress.interval.as_mut().reset(progress.deadline.min(now + INTERVAL));
+        if received != progress.received {
+            progress.hold.advance(received.saturating_sub(mem::replace(&mut progress.received, received)));
+            progress.hold.resize(bytes);
+        }
+        let receive_error = if progress.timeout.as_mut().poll(cx).is_ready() {
+            ReceiveError::Timeout
+        } else {
+            ready!(progress.hold.poll_cut_off(self.incoming.0.working.holders(), cx));
+            ReceiveError::Slow
         };
         self.stop_waiting();
-        self.incoming.refusals().count(Reason::SlowSender);
+        self.report_slow_sender();
         Poll::Ready(receive_error)
+    }
+
+    /// Records that its client is cut off.
+    pub(crate) fn report_slow_sender(&self) {
+        slow_clients::report_sender(self.incoming.refusals(), self.client);
     }
 
     /// Stops the receive timeout. The next request gets the full time again.
@@ -275,32 +275,37 @@ impl Reservation {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use tokio::time::timeout;
 
     use super::*;
 
-    /// When and why a request of `bytes` times out if it arrives at this rate, with or without memory pressure.
+    /// When and why a request of `bytes` times out if it arrives at this rate, with or without a call that waits.
     async fn time_out(bytes: usize, bytes_per_second: usize, under_pressure: bool) -> (u64, ReceiveError) {
-        let incoming = Incoming::new(16 << 20);
+        let account = MemoryAccount::new(0);
+        account.working.set_limit(0);
+        let incoming = Incoming::of(&account);
         let began = Instant::now();
-        let mut reservation = incoming.commands();
-        let mut other = incoming.commands();
-        assert!(reservation.try_grow_to(bytes) && other.try_grow_to(8 << 20));
+        let mut reservation = incoming.commands(None);
+        assert!(reservation.try_grow_to(bytes));
+        if under_pressure {
+            tokio::spawn(async move { incoming.commands(None).grow_to(20_000).await });
+        }
         let mut received = 0;
         loop {
             let receive_error = poll_fn(|cx| reservation.poll_timeout(received, cx));
-            if let Ok(receive_error) = timeout(Duration::from_secs(1), receive_error).await {
+            if let Ok(receive_error) = timeout(Duration::from_millis(100), receive_error).await {
                 return (began.elapsed().as_secs(), receive_error);
             }
-            assert!(!under_pressure || !incoming.commands().try_grow_to(16 << 20));
-            received += bytes_per_second;
+            received += bytes_per_second / 10;
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn only_a_slow_request_with_memory_that_others_lack_ends_early() {
-        assert_eq!(time_out(8 << 20, 100_000, true).await, (5, ReceiveError::Slow));
-        assert_eq!(time_out(8 << 20, 270_000, true).await, (30, ReceiveError::Timeout));
+        assert_eq!(time_out(8 << 20, 100_000, true).await, (1, ReceiveError::Slow));
+        assert_eq!(time_out(8 << 20, 1_100_000, true).await, (30, ReceiveError::Timeout));
         assert_eq!(time_out(8 << 20, 0, false).await, (30, ReceiveError::Timeout));
         assert_eq!(time_out(SMALL_BYTES, 0, true).await, (30, ReceiveError::Timeout));
     }

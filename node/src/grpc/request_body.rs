@@ -41,7 +41,8 @@ pub(crate) async fn reserve_for_messages(
     serve(request, incoming.messages(), SizeLimits { bytes: max_message_bytes, value: None }, next).await
 }
 
-async fn serve(request: Request, reservation: Reservation, limits: SizeLimits, next: Next) -> Response {
+async fn serve(request: Request, mut reservation: Reservation, limits: SizeLimits, next: Next) -> Response {
+    reservation.note_client(request.extensions());
     // The handler of a unary call keeps its message for longer than the body. The lock is never contended.
     let reservation = Arc::new(Mutex::new(reservation));
     if compression::is_encoded(&request) {

@@ -30,7 +30,9 @@ pub(crate) async fn read(
     reservation: &mut Reservation,
     deadline: Instant,
 ) -> Result<Bytes, CallError> {
+    reservation.note_client(&head.extensions);
     let read = timeout_at(deadline, read_all(&mut body, limit, reservation)).await;
+    reservation.stop_waiting();
     let result = read.unwrap_or(Err(GetError::DeadlineExceeded.into()));
     if matches!(result, Err(CallError::ValueTooLarge { .. })) {
         reservation.count_too_large();

@@ -5,19 +5,18 @@ use std::io;
 use std::task::Poll;
 use std::time::Duration;
 
-use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
+use groupcache_memory::retry::retry_until;
+use groupcache_memory::working_memory::{Charge, Purpose};
 use groupcache_ports::client_queue::mark_current_late;
-use groupcache_ports::outgoing::SMALL_BYTES;
+use groupcache_ports::outgoing::{SMALL_BYTES, UnsentResponses};
 use groupcache_ports::spare_buffers::SpareBuffers;
 use tokio::io::{AsyncRead, ReadHalf};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
-use crate::calls::incoming::Reservation;
+use crate::calls::incoming::{ReceiveError, Reservation};
+use crate::redis::kept_input::KeptInput;
 use crate::redis::read_ahead::{BLOCK_BYTES, ReadAhead};
 use crate::redis::request::{MAX_COMMAND_BYTES, Part, ProtocolError, ReceiveBuffer, Words};
-
-/// How often a connection with blocked replies looks for the memory to read further.
-const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A client that closes its input after being idle this long has given up waiting. One that closes it right after its
 /// last command, as `printf … | nc` does, still expects its commands to run.
@@ -29,6 +28,8 @@ pub(super) enum Replies {
     Flowing,
     /// It may be sending its whole pipeline before it reads, and then waits until the node has taken all of it.
     Blocked,
+    /// It has begun a transaction, and nothing runs until it sends more.
+    AfterExec,
 }
 
 /// Whether the received input has its memory.
@@ -52,6 +53,9 @@ pub(super) struct Input<I> {
     spare: SpareBuffers,
     reservation: Reservation,
     memory: InputMemory,
+    /// Set while that memory waits for the client.
+    kept: Option<KeptInput>,
+    unsent: UnsentResponses,
     /// True once the client sends no more.
     pub(super) has_ended: bool,
     /// True if the client has closed its input after it has waited for replies.
@@ -65,7 +69,8 @@ pub(super) struct Input<I> {
 }
 
 impl<I: AsyncRead> Input<I> {
-    pub(super) fn new(io: ReadHalf<I>, reservation: Reservation, budget: &WorkingMemory) -> Self {
+    pub(super) fn new(io: ReadHalf<I>, reservation: Reservation, unsent: UnsentResponses) -> Self {
+        let budget = unsent.budget();
         Input {
             io,
             received: ReceiveBuffer::default(),
@@ -74,6 +79,8 @@ impl<I: AsyncRead> Input<I> {
             spare: SpareBuffers::new(budget),
             reservation,
             memory: InputMemory::Reserved,
+            kept: None,
+            unsent,
             has_ended: false,
             has_given_up: false,
             idle_since: None,
@@ -94,14 +101,46 @@ impl<I: AsyncRead> Input<I> {
             self.error = grown.err().map(|exhausted| format!("ERR {exhausted}"));
             return Ok(());
         }
+        // The rest of a large command has its own hold, and an upload may be slow.
+        let is_uploading = replies == Replies::AfterExec && self.incomplete_bytes >= SMALL_BYTES;
+        if replies != Replies::Flowing && self.reservation.bytes() > 0 && !is_uploading {
+            // Boxed, because every connection would otherwise have space for this wait.
+            return Box::pin(self.read_unless_cut_off(in_use, replies)).await;
+        }
+        if is_uploading {
+            self.kept = None;
+        }
+        self.read_more(in_use, replies).await
+    }
+
+    async fn read_more(&mut self, in_use: usize, replies: Replies) -> io::Result<()> {
         if self.wants_input() {
             return self.read_commands(in_use).await;
         }
         if replies == Replies::Blocked && self.may_read_ahead() {
-            // Boxed, because every connection would otherwise have space for this wait.
+            // Boxed for the same reason.
             return Box::pin(self.read_ahead(in_use)).await;
         }
         pending().await
+    }
+
+    /// Reads while the client holds memory, and gives up if another call asks for that.
+    async fn read_unless_cut_off(&mut self, in_use: usize, replies: Replies) -> io::Result<()> {
+        let bytes = self.reservation.bytes();
+        let hold = self.kept.get_or_insert_with(|| KeptInput::new(bytes)).hold(bytes);
+        let holders = self.unsent.budget().holders().clone();
+        tokio::select! {
+            biased;
+            read = self.read_more(in_use, replies) => return read,
+            () = poll_fn(|cx| hold.poll_cut_off(&holders, cx)) => {}
+        }
+        if replies == Replies::Blocked {
+            self.unsent.cut_off();
+            return pending().await;
+        }
+        self.reservation.report_slow_sender();
+        self.error = Some(format!("ERR Protocol error: the transaction {}", ReceiveError::Slow));
+        Ok(())
     }
 
     /// Whether the buffer may take more: the rest of its command, and a little beyond, to see if the client has left.
@@ -117,9 +156,7 @@ impl<I: AsyncRead> Input<I> {
     }
 
     async fn read_ahead(&mut self, in_use: usize) -> io::Result<()> {
-        while !self.reserve(in_use + BLOCK_BYTES) {
-            sleep(RETRY_INTERVAL).await;
-        }
+        retry_until(|| self.reserve(in_use + BLOCK_BYTES)).await;
         let has_more = self.ahead.read(&mut self.io).await;
         self.note_read(has_more)
     }
@@ -200,6 +237,9 @@ impl<I: AsyncRead> Input<I> {
         }
         if let Some(error) = self.error.take() {
             return Err(error);
+        }
+        if !self.received.is_in_transaction {
+            self.kept = None;
         }
         self.received.shrink();
         self.incomplete_bytes = self.received.command_bytes();

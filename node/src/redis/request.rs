@@ -128,9 +128,9 @@ impl ReceiveBuffer {
         Poll::Ready(Ok(self.last_read > 0))
     }
 
-    /// The memory for reading, without the received part of a large command.
+    /// The memory for reading, without a large command, which has a reservation.
     pub(super) fn buffer_bytes(&self) -> usize {
-        let unfilled = self.block_bytes.saturating_sub(self.bytes.len());
+        let unfilled = self.block_bytes.saturating_sub(self.command_bytes());
         self.block_bytes.min(READ_BYTES.end).max(unfilled) + self.words.capacity() * size_of::<Range<usize>>()
     }
 

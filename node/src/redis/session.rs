@@ -3,6 +3,7 @@
 use std::future::poll_fn;
 use std::future::ready;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -58,9 +59,14 @@ pub(super) struct Session<I> {
 }
 
 impl<I: AsyncRead + AsyncWrite> Session<I> {
-    pub(super) fn new(server: RedisServer, unsent: UnsentResponses, io: I) -> Self {
+    pub(super) fn new(
+        server: RedisServer,
+        unsent: UnsentResponses,
+        io: I,
+        address: Option<SocketAddr>,
+    ) -> Self {
         let (input, output) = tokio::io::split(io);
-        let input = Input::new(input, server.calls.incoming().commands(), unsent.budget());
+        let input = Input::new(input, server.calls.incoming().commands(address), unsent.clone());
         let queue = Queue::new(unsent.budget());
         let spare = SpareBuffers::new(unsent.budget());
         Session {
@@ -104,12 +110,14 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             }
             let delivery = self.client.tracking.as_ref().map(|_| self.delivery());
             let spare_bytes = self.replies.text.capacity() + self.work.queue.spare_bytes();
+            let awaits_exec = is_idle && self.client.transactions.is_open();
+            let replies = if awaits_exec { Replies::AfterExec } else { Replies::Flowing };
             tokio::select! {
                 () = poll_fn(|cx| self.spare.poll_expired(spare_bytes, cx)) => {
                     self.replies = Output::default();
                     self.work.queue.free_buffers();
                 }
-                () = self.work.progress(Replies::Flowing) => {}
+                () = self.work.progress(replies) => {}
                 push = next_push(&mut self.client, delivery), if delivery.is_some() => match push {
                     Push::Ahead(message) => message.write(self.client.version, &mut self.replies),
                     Push::InOrder(message) => {

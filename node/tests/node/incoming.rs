@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
-use futures::future::try_join_all;
+use futures::future::{select_all, try_join_all};
 use futures::{StreamExt, stream};
 use groupcache_node::node::Node;
 use groupcache_proto::cache::get_response::Outcome;
@@ -16,7 +16,7 @@ use prost::Message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tonic::Code;
 
 use crate::large_values::{MAX_VALUE_BYTES, start_nodes};
@@ -261,24 +261,37 @@ async fn clients_that_stop_sending_lose_their_memory_when_another_one_waits() {
     let cluster = start_nodes(1, &source, SMALL_LIMIT).await;
     let node = &cluster.nodes[0];
     let call = start_partial_call(node.data, "groupcache.v1.CacheService/Set", BYTES, 1);
-    let stream = start_partial_call(node.data, STREAM, 1 << 20, 1);
     let mut http = TcpStream::connect(node.data).await.unwrap();
     let head = format!("PUT /v1/groups/users/keys/k HTTP/1.1\r\nhost: x\r\ncontent-length: {BYTES}\r\n\r\n");
     http.write_all(head.as_bytes()).await.unwrap();
     let mut redis = TcpStream::connect(node.redis.unwrap()).await.unwrap();
     redis.write_all(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${BYTES}\r\n").as_bytes()).await.unwrap();
     redis.write_all(&vec![b'x'; 100_000]).await.unwrap();
-    wait_for_incoming(node, 3 * BYTES + (1 << 20)).await;
+    wait_for_incoming(node, 3 * BYTES).await;
+    // They have stalled after 5 s, but nobody needs their memory yet.
+    sleep(Duration::from_secs(6)).await;
+    assert!(incoming_bytes(node).await >= 3 * BYTES as u64);
 
-    client(node).await.set(set("k", vec![b'v'; BYTES])).await.unwrap();
+    // It queues behind the stalled PUT, which is the smallest of the three, and so the last to go.
+    let answer = http_put(node.data, "/v1/groups/users/keys/k", "", &vec![b'v'; BYTES]).await;
+    assert!(answer.starts_with("HTTP/1.1 204 "), "{answer}");
 
     assert_eq!(call.await.unwrap(), Some((Code::ResourceExhausted as i32).to_string()));
-    assert_eq!(stream.await.unwrap(), Some((Code::DeadlineExceeded as i32).to_string()));
     let mut status = [0; 12];
     let mut error = String::new();
     http.read_exact(&mut status).await.unwrap();
     assert_eq!(&status, b"HTTP/1.1 503");
     redis.read_to_string(&mut error).await.unwrap();
     assert!(error.contains("the command arrived too slowly"), "{error}");
-    assert_eq!(metric(node, r#"groupcache_refusals_total{reason="slow_sender"}"#).await, 4);
+    assert_eq!(metric(node, r#"groupcache_refusals_total{reason="slow_sender"}"#).await, 3);
+}
+
+#[tokio::test]
+async fn a_stream_that_stops_within_a_message_ends_when_others_wait() {
+    let source = Source::start().await;
+    let cluster = start_nodes(1, &source, SMALL_LIMIT).await;
+    let streams = (0..20).map(|_| start_partial_call(cluster.nodes[0].data, STREAM, 1 << 20, 1));
+    // Otherwise they would end after 30 s.
+    let (status, ..) = timeout(Duration::from_secs(20), select_all(streams)).await.expect("none has ended");
+    assert_eq!(status.unwrap(), Some((Code::DeadlineExceeded as i32).to_string()));
 }

@@ -72,6 +72,7 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     // resident memory, which is more than the scenario's margin. The others depend on CPU time.
     let optimized = [
         "memory::mixed",
+        "memory_limit::slow_clients::long",
         "many_near_caches",
         "clients::cpu_quota",
         "compression::long",

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use crate::budget::backlog::Backlog;
 use crate::budget::{GroupId, IfLate, PermitError};
+use crate::holders::{Demand, Holders, MOMENT};
 use crate::working_memory::Charge;
 
 /// The sizes at which the next size class begins.
@@ -56,6 +57,7 @@ enum Grant {
 #[derive(Debug)]
 struct Waiter {
     claim: Claim,
+    since: Instant,
     deadline: Option<Instant>,
     granted: oneshot::Sender<()>,
 }
@@ -70,6 +72,22 @@ struct Queue {
     /// The size of those that wait.
     queued: u64,
     backlog: Option<Backlog>,
+    /// The claim for which a holder was last cut off. It goes first, or all before it would cost a holder, too.
+    reclaiming: Option<Ticket>,
+}
+
+impl Queue {
+    fn head(&self) -> Option<&Waiter> {
+        let (_, first) = self.waiting.first_key_value()?;
+        let reclaiming = self.reclaiming.and_then(|ticket| self.waiting.get(&ticket));
+        Some(reclaiming.filter(|_| !first.claim.is_growth()).unwrap_or(first))
+    }
+
+    /// Of the claims that may reclaim memory, the one with the earliest deadline.
+    fn most_urgent(&self, now: Instant) -> Option<&Waiter> {
+        let due = self.waiting.values().filter(|waiter| now >= waiter.since + MOMENT);
+        due.min_by_key(|waiter| (waiter.deadline.is_none(), waiter.deadline))
+    }
 }
 
 #[derive(Debug, Default)]
@@ -77,6 +95,7 @@ pub(super) struct Queues {
     floor: u64,
     /// The working memory for the overdraft, and for what the other claims hold beyond the floor.
     charge: Option<Charge>,
+    holders: Option<Holders>,
     queues: Vec<Queue>,
     /// The size of the granted claims.
     pub(super) held: u64,
@@ -88,8 +107,8 @@ pub(super) struct Queues {
 }
 
 impl Queues {
-    pub(super) fn new(floor: u64, charge: Option<Charge>) -> Self {
-        Queues { floor, charge, ..Queues::default() }
+    pub(super) fn new(floor: u64, charge: Option<Charge>, holders: Option<Holders>) -> Self {
+        Queues { floor, charge, holders, ..Queues::default() }
     }
 
     #[cfg(test)]
@@ -137,7 +156,7 @@ impl Queues {
             queue.backlog = Some(Backlog::begin(queue.backlog.take(), queue.held.max(bytes), Instant::now()));
         }
         let (granted, receiver) = oneshot::channel();
-        queue.waiting.insert(claim.ticket, Waiter { claim, deadline, granted });
+        queue.waiting.insert(claim.ticket, Waiter { claim, since: Instant::now(), deadline, granted });
         queue.queued += bytes;
         self.waiting += 1;
         // Memory may have been released since the caller tried to get it, under another lock.
@@ -163,7 +182,32 @@ impl Queues {
             IfLate::RejectUnlessFirst => false,
             IfLate::Wait => true,
         };
-        if is_admitted { Ok(()) } else { Err(PermitError::Overloaded) }
+        if is_admitted {
+            return Ok(());
+        }
+        // The speed of the queue does not matter to a claim that will take the place of a slow client.
+        let room = self.available().saturating_sub(2 * bytes);
+        let demand = Demand { bytes, room, since: Instant::now(), deadline: Some(deadline) };
+        // While waiting calls take too much memory, none may wait until it is urgent.
+        let is_urgent = if_late == IfLate::Reject;
+        let may_reclaim =
+            self.holders.as_ref().is_some_and(|holders| holders.could_reclaim(demand, is_urgent));
+        if may_reclaim { Ok(()) } else { Err(PermitError::Overloaded) }
+    }
+
+    /// Asks slow clients for the memory that the most urgent claim of each queue needs.
+    pub(super) fn reclaim(&mut self) {
+        let Some(holders) = &self.holders else { return };
+        let available = self.available();
+        let now = Instant::now();
+        for queue in &mut self.queues {
+            let Some(&Waiter { claim, since, deadline, .. }) = queue.most_urgent(now) else { continue };
+            // A queue leaves as much free as it takes.
+            let room = available.saturating_sub(queue.queued + claim.bytes);
+            if holders.reclaim(Demand { bytes: claim.bytes, room, since, deadline }) {
+                queue.reclaiming = Some(claim.ticket);
+            }
+        }
     }
 
     /// Gives up a claim's memory or its place in the queue.
@@ -192,8 +236,8 @@ impl Queues {
         if self.waiting == 0 {
             return None;
         }
-        let heads = self.queues.iter().filter_map(|queue| queue.waiting.first_key_value());
-        let admitted = heads.filter_map(|(_, waiter)| Some((waiter.claim, self.admit(waiter.claim)?)));
+        let heads = self.queues.iter().filter_map(Queue::head);
+        let admitted = heads.filter_map(|waiter| Some((waiter.claim, self.admit(waiter.claim)?)));
         admitted.min_by_key(|(claim, _)| (self.held_by_queue(*claim), claim.ticket))
     }
 
@@ -208,11 +252,16 @@ impl Queues {
     }
 
     fn fits(&self, claim: Claim) -> bool {
-        let in_floor = self.floor.saturating_sub(self.held - self.overdrawn());
-        let shared = self.charge.as_ref().map_or(0, |charge| charge.budget().free_for_values() as u64);
-        let Some(left) = in_floor.saturating_add(shared).checked_sub(claim.bytes) else { return false };
+        let Some(left) = self.available().checked_sub(claim.bytes) else { return false };
         let held = self.held_by_queue(claim);
         held == 0 || held + claim.bytes <= left
+    }
+
+    /// What is free in the floor, and for values in the working memory.
+    fn available(&self) -> u64 {
+        let in_floor = self.floor.saturating_sub(self.held - self.overdrawn());
+        let shared = self.charge.as_ref().map_or(0, |charge| charge.budget().free_for_values() as u64);
+        in_floor.saturating_add(shared)
     }
 
     fn overdrawn(&self) -> u64 {

@@ -3,7 +3,9 @@
 //! Linux accepts megabytes for each client that does not read. `TCP_NOTSENT_LOWAT` stops that, but then a few slow
 //! clients hold all send permits. So a large write may pass that mark as far as the budget has memory for it.
 
+use std::future::poll_fn;
 use std::io::{self, IoSlice, Write};
+use std::net::{Shutdown, SocketAddr};
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
@@ -16,6 +18,8 @@ use tokio::net::TcpStream;
 use tokio::task::AbortHandle;
 
 use crate::io::Socket;
+use crate::slow_clients;
+use groupcache_memory::holders::{Held, Hold};
 use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
 
 /// The unsent bytes that a socket takes without a charge. With fewer, a fast network would wait for this process.
@@ -31,6 +35,8 @@ const MAX_BACKLOG_BYTES: usize = 1 << 20;
 pub(super) struct BoundedSocket {
     stream: TcpStream,
     budget: WorkingMemory,
+    /// Not set for a peer, whose backlog is never reclaimed.
+    client: Option<SocketAddr>,
     /// The bytes beyond the low-water mark. `watcher` owns them until they are sent, even after this is dropped.
     backlog: Weak<Mutex<Charge>>,
     watcher: Option<AbortHandle>,
@@ -38,8 +44,9 @@ pub(super) struct BoundedSocket {
 }
 
 impl BoundedSocket {
-    pub(super) fn new(stream: TcpStream, budget: WorkingMemory) -> Self {
-        let socket = BoundedSocket { stream, budget, backlog: Weak::new(), watcher: None, is_blocked: false };
+    pub(super) fn new(stream: TcpStream, budget: WorkingMemory, client: Option<SocketAddr>) -> Self {
+        let socket =
+            BoundedSocket { stream, budget, client, backlog: Weak::new(), watcher: None, is_blocked: false };
         if let Err(error) = socket.allow_backlog(0) {
             tracing::debug!(%error, "a connection's send buffer could not be limited");
         }
@@ -90,9 +97,20 @@ impl BoundedSocket {
     fn watch(&mut self, duplicate: std::net::TcpStream, backlog: Arc<Mutex<Charge>>) {
         self.stop_watching();
         self.backlog = Arc::downgrade(&backlog);
+        let budget = self.budget.clone();
+        let client = self.client;
         let watcher = tokio::spawn(async move {
-            let _backlog = backlog;
-            TcpStream::from_std(duplicate)?.writable().await
+            let stream = TcpStream::from_std(duplicate)?;
+            let hold = Hold::new(Held::SendBuffer, backlog.lock().bytes() as u64);
+            tokio::select! {
+                biased;
+                sent = stream.writable() => return sent,
+                () = poll_fn(|cx| hold.poll_cut_off(budget.holders(), cx)), if client.is_some() => {}
+            }
+            slow_clients::report_reader(budget.refusals(), client);
+            // The connection sees its end, and closes the socket. The kernel then resets it, and frees the buffer.
+            SockRef::from(&stream).set_linger(Some(Duration::ZERO))?;
+            SockRef::from(&stream).shutdown(Shutdown::Both)
         });
         self.watcher = Some(watcher.abort_handle());
     }
@@ -177,9 +195,9 @@ mod tests {
         let client = TcpSocket::new_v4().unwrap();
         client.set_recv_buffer_size(32 << 10).unwrap();
         let client = client.connect(listener.local_addr().unwrap()).await.unwrap();
-        let (stream, _) = listener.accept().await.unwrap();
+        let (stream, address) = listener.accept().await.unwrap();
         stream.writable().await.unwrap();
-        (BoundedSocket::new(stream, budget.clone()), client)
+        (BoundedSocket::new(stream, budget.clone(), Some(address)), client)
     }
 
     async fn wait_until_free(budget: &WorkingMemory) {

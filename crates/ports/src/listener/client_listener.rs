@@ -153,7 +153,8 @@ impl Acceptor for ClientListener {
             if budget.covers_sockets() {
                 bound_receive_buffer(&stream, budget.request_window());
             }
-            let socket = QueuedSocket::new(prepare_socket(stream, budget), Arc::clone(&self.port), waited);
+            let socket = prepare_socket(stream, budget, Some(address));
+            let socket = QueuedSocket::new(socket, Arc::clone(&self.port), waited);
             let queued = Some(socket.waker());
             Ok(Box::pin(ready(Ok(Accepted { queued, address: Some(address), ..Accepted::new(socket) })))
                 as Opening)

@@ -73,7 +73,7 @@ impl TrackedBody {
             return data;
         }
         if let Some(progress) = &self.progress {
-            progress.touch();
+            progress.hold.advance(data.len());
         }
         // Copied, because a gRPC answer shares a buffer of 8 KiB.
         let data = Bytes::copy_from_slice(&data);
@@ -152,6 +152,6 @@ impl AsRef<[u8]> for Chunk {
 
 impl Drop for Chunk {
     fn drop(&mut self) {
-        self.progress.touch();
+        self.progress.hold.advance(self.bytes.len());
     }
 }

@@ -97,7 +97,7 @@ impl HeldAnswer {
 
 impl Drop for HeldAnswer {
     fn drop(&mut self) {
-        self.progress.touch();
+        self.progress.hold.advance(0);
         self.unsent.shared.held.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -3,19 +3,17 @@
 //! A load has one reservation, which grows if its response is larger than expected.
 
 use std::panic::AssertUnwindSafe;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use groupcache_group::loader::{ReservedMemory, SourceAnswer};
 use groupcache_group::value::Outcome;
 pub use groupcache_member::memory::Reservation;
 use groupcache_member::memory::{Budget, GroupId, MemoryAccount};
 use groupcache_memory::refusals::Refusals;
+use groupcache_memory::retry::retry_until;
 use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
 use tokio::sync::{Mutex, MutexGuard};
-use tokio::time::timeout;
 
 use crate::loaders::stopwatch::own_wait;
 
@@ -27,9 +25,6 @@ pub(crate) const LARGE_WINDOW_BYTES: u32 = (1 << 20) + (64 << 10);
 
 /// A load from an HTTP loader, with the task and the buffers of its connection, and their gaps in the heap.
 const CONNECTION_BYTES: usize = 40 << 10;
-
-/// How often a load looks for that memory.
-const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The memory for the loads of a node. Cheap to clone; clones share it.
 #[derive(Clone, Debug)]
@@ -112,13 +107,11 @@ impl GroupBudget {
 
     /// Returns when the charge has grown, or with the group's overdraft.
     async fn wait_for_connection(&self, charge: &mut Charge) -> Option<MutexGuard<'_, ()>> {
-        let mut overdraft = pin!(self.overdraft.lock());
-        while !charge.try_resize(CONNECTION_BYTES) {
-            if let Ok(overdraft) = timeout(RETRY_INTERVAL, &mut overdraft).await {
-                return Some(overdraft);
-            }
+        tokio::select! {
+            biased;
+            () = retry_until(|| charge.try_resize(CONNECTION_BYTES)) => None,
+            overdraft = self.overdraft.lock() => Some(overdraft),
         }
-        None
     }
 
     /// The memory for a call with a window of [`LARGE_WINDOW_BYTES`], if it is free.
@@ -142,7 +135,11 @@ pub(crate) fn attach(reserved: Reservation, mut answer: SourceAnswer) -> SourceA
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
+    use std::time::Duration;
+
     use futures::FutureExt;
+    use tokio::time::timeout;
 
     use super::*;
 
