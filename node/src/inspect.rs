@@ -150,7 +150,13 @@ impl Inspector {
         for (reason, tally) in self.calls.incoming().refusals().tallies() {
             if let Some(last) = tally.last {
                 let age_ms = millis(last.elapsed());
-                refusals.push(wire::Refusals { reason: reason.to_owned(), count: tally.count, age_ms });
+                let client = tally.client.map(|address| address.to_string()).unwrap_or_default();
+                refusals.push(wire::Refusals {
+                    reason: reason.to_owned(),
+                    count: tally.count,
+                    age_ms,
+                    client,
+                });
             }
         }
         refusals

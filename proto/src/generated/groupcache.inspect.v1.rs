@@ -85,6 +85,9 @@ pub struct Refusals {
     /// Milliseconds since the last one.
     #[prost(uint64, tag = "3")]
     pub age_ms: u64,
+    /// The address of the last one's client, if that was cut off because it was slow.
+    #[prost(string, tag = "4")]
+    pub client: ::prost::alloc::string::String,
 }
 /// Member is a node in a membership.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

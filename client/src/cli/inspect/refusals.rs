@@ -13,10 +13,11 @@ pub(super) fn check(nodes: &[StatusResponse]) -> Check {
     let mut findings = Vec::new();
     for node in nodes {
         for refusals in node.refusals.iter().filter(|refusals| refusals.age_ms <= RECENT_MS) {
-            let Refusals { reason, count, age_ms } = refusals;
+            let Refusals { reason, count, age_ms, client } = refusals;
+            let of_client = if client.is_empty() { String::new() } else { format!(" of {client}") };
             let age = millis(*age_ms);
             findings.push(format!(
-                "{}: {count} for {reason}, the last {age} ago: {}",
+                "{}: {count} for {reason}, the last{of_client} {age} ago: {}",
                 node.node,
                 advice(reason)
             ));
@@ -39,8 +40,8 @@ fn advice(reason: &str) -> &'static str {
         "load_queue" => "the source is too slow for the deadlines of its callers, or maxQueued is too low",
         "cpu" => "the node was short of CPU; raise its CPU limit, or add nodes",
         "too_large" => "a value or a request exceeded its size limit",
-        "slow_sender" => "a client stalled while it sent a request",
-        "slow_reader" => "a client did not read its responses; the node's log names it",
+        "slow_sender" => "a client did not finish a request or a transaction in time",
+        "slow_reader" => "a client did not read its responses in time",
         "resets" => "a client canceled hundreds of calls at once; use longer deadlines",
         _ => "a later release knows this reason",
     }
@@ -53,12 +54,24 @@ mod tests {
     #[test]
     fn recent_refusals_are_named_with_their_node_and_reason() {
         let refusals = vec![
-            Refusals { reason: "memory".into(), count: 7, age_ms: 3_000 },
-            Refusals { reason: "cpu".into(), count: 9, age_ms: RECENT_MS + 1 },
+            Refusals { reason: "memory".into(), count: 7, age_ms: 3_000, client: String::new() },
+            Refusals {
+                reason: "slow_reader".into(),
+                count: 2,
+                age_ms: 4_000,
+                client: "10.0.0.7:5000".into(),
+            },
+            Refusals { reason: "cpu".into(), count: 9, age_ms: RECENT_MS + 1, client: String::new() },
         ];
         let node = StatusResponse { node: "a".into(), refusals, ..StatusResponse::default() };
         let Check { result, findings, .. } = check(&[node]);
         assert_eq!(result, Warning);
-        assert_eq!(findings, [format!("a: 7 for memory, the last 3s ago: {}", advice("memory"))]);
+        assert_eq!(
+            findings,
+            [
+                format!("a: 7 for memory, the last 3s ago: {}", advice("memory")),
+                format!("a: 2 for slow_reader, the last of 10.0.0.7:5000 4s ago: {}", advice("slow_reader"))
+            ]
+        );
     }
 }
