@@ -80,6 +80,22 @@ async fn a_waiting_refresh_is_sent_once_and_not_for_a_key_that_was_removed() {
     assert_eq!(loads, [2, 2, 2, 2, 1]);
 }
 
+/// Catches: a report that reads many expired keys once, and so keeps a popular key stale until all are refreshed.
+#[tokio::test(start_paused = true)]
+async fn a_key_that_is_read_often_is_refreshed_before_those_that_were_read_once() {
+    let (cluster, keys) = start_with_expired(1, 100).await;
+    let popular = &keys[99];
+    // One refresh runs at a time, and takes a second.
+    cluster.source.capacity.store(2, Ordering::Relaxed);
+    *cluster.source.delay.lock() = SECOND;
+    count_old_values(&cluster, &keys).await;
+    assert_eq!(counter(&cluster.get(0, popular).await.unwrap()), 0);
+    sleep(3 * SECOND).await;
+    assert_eq!(counter(&cluster.get(0, popular).await.unwrap()), 1);
+    sleep(100 * SECOND).await;
+    assert!(keys.iter().all(|key| cluster.source.loads_of(key) == 2));
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_audit_compares_every_key_of_a_batch() {
     let cluster = Cluster::with_settings(1, Settings { ttl: Some(10 * MINUTE), ..settings() }).await;

@@ -191,6 +191,9 @@ impl Refreshes {
             return;
         }
         if !state.cache_of(found).claim_refresh_of(&found.entry, refresh_time(state), now) {
+            if !found.is_fresh(now) {
+                self.queues[upstream as usize].count_stale_read(self.id_of(found));
+            }
             return;
         }
         let reason =
@@ -221,11 +224,13 @@ impl Refreshes {
 
     /// False if the queue is full.
     fn enqueue(self: &Arc<Self>, upstream: Upstream, found: &FoundEntry, reason: Reason) -> bool {
-        let id =
-            self.cache.hasher.hash_one((&found.entry.key, found.entry.freshness.loaded().instant(), reason));
-        let pushed = self.queues[upstream as usize].push(id, found, reason);
+        let pushed = self.queues[upstream as usize].push(self.id_of(found), found, reason);
         self.add_sender_if_needed(upstream);
         pushed.is_ok()
+    }
+
+    fn id_of(&self, found: &FoundEntry) -> u64 {
+        self.cache.hasher.hash_one((&found.entry.key, found.entry.freshness.loaded().instant()))
     }
 
     fn add_sender_if_needed(self: &Arc<Self>, upstream: Upstream) {

@@ -1,6 +1,10 @@
-//! The refreshes that are due, oldest first, and the tasks that send them. Each task makes one call at a time.
+//! The refreshes that are due, and the tasks that send them. Each task makes one call at a time.
+//!
+//! Entries that are read more often while they wait go first, and otherwise the oldest. So a scan of expired keys does
+//! not keep a popular one stale.
 
-use std::collections::{HashSet, VecDeque};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
 use std::mem::take;
 use std::sync::Arc;
 
@@ -19,8 +23,8 @@ const MIN_WAITING: usize = 64;
 /// The limit on concurrent calls that are not full, apart from slow ones. Further keys wait, and so share a call.
 const PARTIAL_CALLS: usize = 4;
 
-/// Why an entry is refreshed.
-#[derive(Clone, Copy, Debug, Hash, PartialEq, Eq)]
+/// Why an entry is refreshed, the more urgent reason first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reason {
     /// It has expired, or soon will.
     Expiry,
@@ -60,7 +64,7 @@ pub(super) enum Step {
 pub(super) struct QueueFull;
 
 struct Waiting {
-    /// Identifies the entry and the reason.
+    /// Identifies the entry.
     id: u64,
     found: FoundEntry,
 }
@@ -68,7 +72,25 @@ struct Waiting {
 impl Waiting {
     fn bytes(&self) -> usize {
         // The tables may have twice the room that they use.
-        2 * (size_of::<Self>() + size_of::<u64>()) + self.found.entry.key.as_bytes().len()
+        2 * (size_of::<Self>() + size_of::<Rank>() + size_of::<(u64, Place)>())
+            + self.found.entry.key.as_bytes().len()
+    }
+}
+
+/// The order in a queue: by the binary logarithm of an entry's reads, so that it seldom moves, and then by arrival.
+type Rank = (Reverse<u32>, u64);
+
+/// Where an entry waits.
+#[derive(Clone, Copy)]
+struct Place {
+    reason: Reason,
+    reads: u32,
+    arrival: u64,
+}
+
+impl Place {
+    fn rank(self) -> Rank {
+        (Reverse(self.reads.ilog2()), self.arrival)
     }
 }
 
@@ -76,9 +98,9 @@ pub(super) struct RefreshQueue(Arc<Mutex<Queues>>);
 
 struct Queues {
     /// By [`Reason`].
-    waiting: [VecDeque<Waiting>; 2],
-    /// An entry that is read often becomes due again while it waits.
-    ids: HashSet<u64>,
+    waiting: [BTreeMap<Rank, Waiting>; 2],
+    places: HashMap<u64, Place>,
+    arrivals: u64,
     memory: Charge,
     senders: usize,
     /// Those of them whose call is slow.
@@ -86,6 +108,20 @@ struct Queues {
 }
 
 impl Queues {
+    /// Counts a read of a waiting entry, which may move it ahead. False if it does not wait.
+    fn count_read(&mut self, id: u64, reason: Reason) -> bool {
+        let Some(place) = self.places.get_mut(&id) else { return false };
+        let old = *place;
+        place.reads = old.reads.saturating_add(1);
+        place.reason = old.reason.min(reason);
+        if (place.reason, place.rank()) != (old.reason, old.rank())
+            && let Some(waiting) = self.waiting[old.reason as usize].remove(&old.rank())
+        {
+            self.waiting[place.reason as usize].insert(place.rank(), waiting);
+        }
+        true
+    }
+
     /// The reason of the next call, and how many senders it allows. `None` if nothing waits.
     fn next_call(&self, limits: Limits) -> Option<(Reason, usize)> {
         let reason = [Reason::Expiry, Reason::Audit]
@@ -100,27 +136,42 @@ impl Queues {
 impl RefreshQueue {
     pub(super) fn new(memory: &WorkingMemory) -> Self {
         let memory = memory.charge(Purpose::Refresh);
-        let queues =
-            Queues { waiting: Default::default(), ids: HashSet::new(), memory, senders: 0, slow_senders: 0 };
+        let queues = Queues {
+            waiting: Default::default(),
+            places: HashMap::new(),
+            arrivals: 0,
+            memory,
+            senders: 0,
+            slow_senders: 0,
+        };
         RefreshQueue(Arc::new(Mutex::new(queues)))
     }
 
     /// Adds an entry, unless one with this id waits already.
     pub(super) fn push(&self, id: u64, found: &FoundEntry, reason: Reason) -> Result<(), QueueFull> {
         let queues = &mut *self.0.lock();
-        if queues.ids.contains(&id) {
+        if queues.count_read(id, reason) {
             return Ok(());
         }
         let waiting = Waiting { id, found: found.clone() };
         let queue = &mut queues.waiting[reason as usize];
         if queue.len() < MIN_WAITING {
             queues.memory.resize(queues.memory.bytes() + waiting.bytes());
-        } else if queue.len() == MAX_WAITING || !queues.memory.try_grow(waiting.bytes()) {
+        } else if queue.len() >= MAX_WAITING || !queues.memory.try_grow(waiting.bytes()) {
             return Err(QueueFull);
         }
-        queues.ids.insert(id);
-        queue.push_back(waiting);
+        queues.arrivals += 1;
+        let place = Place { reason, reads: 1, arrival: queues.arrivals };
+        queues.places.insert(id, place);
+        queue.insert(place.rank(), waiting);
         Ok(())
+    }
+
+    /// Records that an entry was served after its expiry. Reads do not wait for each other just to be counted.
+    pub(super) fn count_stale_read(&self, id: u64) {
+        if let Some(mut queues) = self.0.try_lock() {
+            queues.count_read(id, Reason::Expiry);
+        }
     }
 
     /// Another sender, if the waiting entries need one.
@@ -165,7 +216,7 @@ impl Sender {
         let next = queues.next_call(limits);
         if next.is_none() {
             queues.waiting = Default::default();
-            queues.ids = HashSet::new();
+            queues.places = HashMap::new();
         }
         let Some((reason, senders)) = next.filter(|(_, senders)| queues.senders <= 1.max(*senders)) else {
             queues.senders -= 1;
@@ -182,8 +233,8 @@ impl Sender {
             count /= 2;
         }
         let mut entries = Vec::with_capacity(count);
-        for next in waiting.drain(..count) {
-            queues.ids.remove(&next.id);
+        for (_, next) in std::iter::from_fn(|| waiting.pop_first()).take(count) {
+            queues.places.remove(&next.id);
             queues.memory.resize(queues.memory.bytes() - next.bytes());
             entries.push(next.found);
         }
