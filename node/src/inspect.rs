@@ -17,7 +17,6 @@ use groupcache_process::process_metrics::resident_bytes;
 use groupcache_process::readiness::Readiness;
 use groupcache_proto::cluster::{FeedState, LoaderReach, LoaderState};
 use groupcache_proto::inspect as wire;
-use groupcache_read_through::audit_report;
 use groupcache_ring::Member;
 use tokio::time::Instant;
 
@@ -220,6 +219,14 @@ impl Inspector {
                 key: failed.key.as_ref().map(Key::to_bytes),
                 reason: failed.reason,
             }),
+            last_oversize: group.read_through().and_then(|group| group.last_oversize()).map(|value| {
+                wire::OversizeValue {
+                    age_ms: self.age_ms(value.at),
+                    key: value.key,
+                    value_bytes: value.value_bytes as u64,
+                    reason: value.reason.to_string(),
+                }
+            }),
             audit: self.audit_status(group, &stats),
         }
     }
@@ -227,7 +234,7 @@ impl Inspector {
     fn audit_status(&self, group: &Group, stats: &Stats) -> Option<wire::AuditStatus> {
         let mut missed_removes = Vec::new();
         let mut bytes = 0;
-        for MissedRemove { at, key, is_cut, .. } in audit_report(group.read_through()?)?.missed {
+        for MissedRemove { at, key, is_cut, .. } in group.read_through()?.audit_report()?.missed {
             bytes += key.len();
             if bytes > MISSED_KEY_BYTES {
                 break;
@@ -284,7 +291,7 @@ impl Inspector {
             next_audit_ms: known.next_audit.map(|at| millis(at.saturating_duration_since(self.calls.now()))),
             audit_comparisons: group
                 .read_through()
-                .and_then(|group| audit_report(group))
+                .and_then(|group| group.audit_report())
                 .map(|_| group.stats().audit_comparisons),
             not_cached: known.not_cached.map(|reason| wire::NotCached {
                 code: reason.code().to_owned(),

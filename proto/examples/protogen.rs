@@ -21,6 +21,7 @@ const FILES: &[&str] = &[
     "groupcache/cluster/v1/members.proto",
     "groupcache/cluster/v1/relay.proto",
     "groupcache/inspect/v1/inspect.proto",
+    "groupcache/inspect/v1/keys.proto",
     "groupcache/loader/v1/loader.proto",
     "groupcachepb/groupcache.proto",
     "galaxycachepb/galaxycache.proto",

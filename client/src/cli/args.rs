@@ -34,6 +34,7 @@ pub(crate) const TOKEN_HINT: &str = "; this command sends the token in --token-f
         groupcachectl remove unicode U+1F980 U+0041\n  \
         groupcachectl remove pages --tag product:42 --prefix search/\n  \
         groupcachectl set pages / - --ttl 10m < page.html\n  \
+        groupcachectl keys pages --prefix search/\n  \
         groupcachectl load --group unicode --cold-key U+1F980 --concurrent 1000\n  \
         groupcachectl load --group unicode --keys-from unicode --callers 32 --duration 10s --output json"
 )]
@@ -234,17 +235,18 @@ pub enum Command {
     /// The inspection commands.
     #[command(flatten)]
     Inspect(InspectCommand),
-    /// Generate load, and report throughput, latency, errors and where the values came from.
+    /// Generate load or warm a cache, and report throughput, latency, errors and where the values came from.
     ///
     /// Each caller sends a Get and waits for the response before sending the next. With --batch, each key of a call
     /// counts as one Get. SIGINT or SIGTERM stops the run early and prints the summary. Latencies cover successful
-    /// Gets, including retries. The exit code is 1 if any Get failed after its retry.
+    /// Gets, including retries. The exit code is 1 if any Get failed after its retry, or if nothing could be
+    /// loaded.
     Load(LoadArgs),
 }
 
 /// The arguments of the load generator.
 #[derive(Debug, clap::Args)]
-#[command(group = ArgGroup::new("end").args(["duration", "gets", "until_signal", "cold_key"]))]
+#[command(group = ArgGroup::new("end").args(["duration", "gets", "until_signal", "once", "cold_key"]))]
 #[command(group = ArgGroup::new("source").args(["keys_file", "keys_from", "key_pattern", "cold_key"]))]
 pub struct LoadArgs {
     /// The group's name.
@@ -262,13 +264,17 @@ pub struct LoadArgs {
     /// Run until SIGINT or SIGTERM.
     #[arg(long)]
     pub(crate) until_signal: bool,
+    /// Get each key once, in order, and then stop. This warms a cache.
+    #[arg(long, conflicts_with_all = ["zipf", "seed"])]
+    pub(crate) once: bool,
     /// Simulate a cache stampede: send --concurrent simultaneous Gets of this key, then stop.
     #[arg(long, value_name = "KEY")]
     pub(crate) cold_key: Option<String>,
     /// Number of Gets of the cold key.
     #[arg(long, default_value_t = 1_000, requires = "cold_key", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) concurrent: u32,
-    /// Read the keys from a file, one per line, the most popular first.
+    /// Read the keys from a file, or with - from standard input: one per line, the most popular first. As in the
+    /// output of `keys`, a tab ends the key, and escape sequences such as \n or \xff are interpreted.
     #[arg(long, value_name = "FILE")]
     pub(crate) keys_file: Option<PathBuf>,
     /// Use a built-in key set. unicode: all individually named characters, starting at U+0020.
@@ -277,9 +283,9 @@ pub struct LoadArgs {
     /// Generate keys from a pattern in which {} is replaced by 0, 1, and so on. Defaults to key-{}.
     #[arg(long, value_name = "PATTERN")]
     pub(crate) key_pattern: Option<String>,
-    /// Number of distinct keys.
-    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
-    pub(crate) keys: u32,
+    /// Number of distinct keys. Defaults to 10000, or with --once to all keys of the file.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
+    pub(crate) keys: Option<u32>,
     /// Exponent of the Zipf distribution that keys are drawn from. 0 gives a uniform distribution.
     #[arg(long, default_value_t = 0.99, value_parser = exponent)]
     pub(crate) zipf: f64,

@@ -69,14 +69,43 @@ pub(crate) struct NodeError {
 impl<'a> Fanout<'a> {
     /// Finds the nodes.
     pub(crate) async fn new(shared: &'a SharedArgs) -> anyhow::Result<Self> {
-        let retries = Retries { until: Instant::now() + time_limit(shared) };
-        let Some(found) = shared.found.nodes.clone() else { return resolve(shared, retries).await };
+        Self::find(shared, Retries { until: Instant::now() + time_limit(shared) }).await
+    }
+
+    /// Finds the nodes, for a command that must not wait for one that is down.
+    pub(crate) async fn without_retries(shared: &'a SharedArgs) -> anyhow::Result<Self> {
+        Self::find(shared, Retries { until: Instant::now() }).await
+    }
+
+    async fn find(shared: &'a SharedArgs, retries: Retries) -> anyhow::Result<Self> {
+        let Some(found) = &shared.found.nodes else { return resolve(shared, retries).await };
+        let found = found.borrow().clone();
         let builder = shared.builder()?;
         let mut nodes = Vec::new();
         for (address, name) in found {
             nodes.push((name, dial_later(&builder, address)?));
         }
         Ok(Fanout { shared, builder, nodes, seed: None, retries })
+    }
+
+    /// The same connections, on which a refusal fails at once.
+    pub(crate) fn clone_without_retries(&self) -> Self {
+        let retries = Retries { until: Instant::now() };
+        Fanout { builder: self.builder.clone(), nodes: self.nodes.clone(), retries, ..*self }
+    }
+
+    pub(crate) fn shared(&self) -> &'a SharedArgs {
+        self.shared
+    }
+
+    /// The timeout of one call.
+    pub(crate) fn time_limit(&self) -> Duration {
+        time_limit(self.shared)
+    }
+
+    /// The connections, by address.
+    pub(crate) fn nodes(&self) -> &[(String, Channel)] {
+        &self.nodes
     }
 
     pub(crate) fn seed(&self) -> Option<SocketAddr> {
@@ -102,8 +131,14 @@ impl<'a> Fanout<'a> {
         })
     }
 
-    pub(crate) fn merge(&mut self, other: Self) {
+    /// Adds the addresses that are new.
+    pub(crate) fn merge(&mut self, mut other: Self) {
+        other.retain(|address| self.nodes.iter().all(|(known, _)| known != address));
         self.nodes.extend(other.nodes);
+    }
+
+    pub(crate) fn retain(&mut self, keeps: impl Fn(&str) -> bool) {
+        self.nodes.retain(|(address, _)| keeps(address));
     }
 
     /// Sends a message to every node.
@@ -119,7 +154,7 @@ impl<'a> Fanout<'a> {
         join_all(replies).await
     }
 
-    async fn ask_node<Q: Clone, A>(
+    pub(crate) async fn ask_node<Q: Clone, A>(
         &self,
         channel: &Channel,
         message: &Q,

@@ -1,12 +1,9 @@
-//! The inspection commands `status`, `top`, `hot`, `explain`, `sizing` and `check`. Each queries every node.
-
-use anyhow::Context;
-use groupcache_proto::inspection::from_printable;
+//! The inspection commands `status`, `top`, `hot`, `keys`, `explain`, `sizing` and `check`. Each queries every node.
 
 use crate::cli::args::SharedArgs;
 use crate::cli::check_list;
 use crate::cli::fanout::Fanout;
-use crate::cli::inspect::args::InspectCommand;
+use crate::cli::inspect::args::{InspectCommand, key_bytes};
 use crate::cli::inspect::responses::NodeResponses;
 use crate::cli::output::Outcome;
 
@@ -15,8 +12,10 @@ pub mod args;
 mod audit;
 mod checks;
 mod discovery;
-mod explain;
+pub(crate) mod explain;
 mod hot;
+mod keys;
+pub(crate) mod preflight;
 mod refusals;
 mod replicas;
 mod responses;
@@ -49,13 +48,9 @@ pub(crate) async fn run(shared: &SharedArgs, command: &InspectCommand) -> anyhow
         InspectCommand::Hot { group, by, limit } => {
             hot::hot(&fanout, group.as_deref(), *by, usize::from(*limit), output).await
         }
-        InspectCommand::Explain { group, key, escaped: false } => {
-            explain::explain(&fanout, group, key.as_encoded_bytes(), output).await
-        }
-        InspectCommand::Explain { group, key, escaped: true } => {
-            let key = key.to_str().and_then(from_printable);
-            let key = key.context(r"the key has an invalid escape: write a backslash as \\")?;
-            explain::explain(&fanout, group, &key, output).await
+        InspectCommand::Keys(args) => keys::keys(&fanout, args, output).await,
+        InspectCommand::Explain { group, key, escaped } => {
+            explain::explain(&fanout, group, &key_bytes(key, *escaped)?, output).await
         }
     }
 }

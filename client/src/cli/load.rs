@@ -10,12 +10,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use tokio::sync::{Barrier, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
 use crate::cli::args::{LoadArgs, SharedArgs};
+use crate::cli::inspect::preflight::why_nothing_loads;
 use crate::cli::load::keys::Keys;
 use crate::cli::load::rate_limiter::RateLimiter;
 use crate::cli::load::record::{LiveCounters, Record};
@@ -39,6 +40,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_TIMELINE: usize = 86_400;
 
 pub(crate) async fn load(shared: &SharedArgs, load: &LoadArgs) -> anyhow::Result<Outcome> {
+    // First, because standard input may take long.
+    let keys = Arc::new(Keys::new(load)?);
     let callers = if load.cold_key.is_some() { load.concurrent } else { load.callers } as usize;
     let connections = load.connections.unwrap_or_else(|| callers.div_ceil(CALLERS_PER_CONNECTION));
     let builder = shared.builder()?.connections_per_node(connections).share_gets(false);
@@ -47,12 +50,15 @@ pub(crate) async fn load(shared: &SharedArgs, load: &LoadArgs) -> anyhow::Result
     if !client.wait_for_all(CONNECT_TIMEOUT).await {
         writeln!(stderr(), "not every address is connected; continuing with {:?}", client.addresses())?;
     }
-    let keys = Arc::new(Keys::new(load)?);
+    if load.once {
+        ensure_loadable(shared, &load.group).await?;
+    }
 
     let (stop_tx, stop) = watch::channel(false);
     let live = Arc::new(LiveCounters::default());
     let budget = Arc::new(AtomicU64::new(match load.cold_key {
         Some(_) => u64::from(load.concurrent),
+        None if load.once => keys.count(),
         None => load.gets.unwrap_or(u64::MAX),
     }));
     let rate_limiter = load.rate.map(|rate| Arc::new(RateLimiter::new(rate)));
@@ -63,7 +69,7 @@ pub(crate) async fn load(shared: &SharedArgs, load: &LoadArgs) -> anyhow::Result
         let caller = Caller {
             client: client.clone(),
             group: load.group.clone(),
-            keys: if load.in_turn { keys.in_turn() } else { keys.random(seed) },
+            keys: if load.in_turn || load.once { keys.in_turn() } else { keys.random(seed) },
             batch: u64::from(load.batch),
             rate_limiter: rate_limiter.clone(),
             live: live.clone(),
@@ -93,7 +99,23 @@ pub(crate) async fn load(shared: &SharedArgs, load: &LoadArgs) -> anyhow::Result
         Output::Json => writeln!(stdout(), "{}", summary.as_json())?,
         Output::Text => write!(stdout(), "{}", summary.as_text())?,
     }
-    Ok(if summary.record.errors() == 0 { Outcome::Done } else { Outcome::Failed })
+    if summary.record.errors() > 0 {
+        return Ok(Outcome::Failed);
+    }
+    if summary.record.found == 0 && summary.record.not_found > 0 {
+        ensure_loadable(shared, &load.group).await?;
+        if load.once {
+            bail!("nothing was loaded into group {}: none of the keys has a value", load.group);
+        }
+    }
+    Ok(Outcome::Done)
+}
+
+async fn ensure_loadable(shared: &SharedArgs, group: &str) -> anyhow::Result<()> {
+    match why_nothing_loads(shared, group).await {
+        Some(reason) => bail!("cannot load keys into group {group}: {reason}"),
+        None => Ok(()),
+    }
 }
 
 /// Waits for the callers, prints progress every second, and stops them after the duration or on a signal.

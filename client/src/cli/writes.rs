@@ -1,6 +1,6 @@
 //! The `remove`, `set` and `flush` commands, which report the nodes that did not acknowledge.
 
-use std::io::{BufRead, IsTerminal, Read, Write, stdout};
+use std::io::{BufRead, IsTerminal, Read, Write, stderr, stdout};
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
@@ -8,6 +8,8 @@ use serde_json::{Map, Value, json};
 
 use crate::cli::args::SharedArgs;
 use crate::cli::call::connect;
+use crate::cli::inspect::explain::keys_hint;
+use crate::cli::inspect::preflight::absent_keys;
 use crate::cli::output::{Outcome, Output};
 use crate::client::SetOptions;
 use crate::error::RemoveError;
@@ -22,6 +24,8 @@ pub(crate) async fn remove(
     source_version: Option<u64>,
 ) -> anyhow::Result<Outcome> {
     let client = connect(shared).await?;
+    // They are removed all the same: a load may be on its way.
+    let absent = absent_keys(shared, group, keys).await;
     let result = match keys {
         [key] => client.remove_versioned(group, key.clone(), source_version).await,
         _ if source_version.is_some() => {
@@ -31,8 +35,16 @@ pub(crate) async fn remove(
     };
     let key_list = keys.join(", ");
     let success = Success { field: "removed", text: format!("removed from every node: {key_list}") };
-    let report = Map::from_iter([("group".to_owned(), json!(group)), ("keys".to_owned(), json!(keys))]);
-    print_result(shared, &result, report, &success, &format!("remove of {key_list} from group {group}"))
+    let mut report = Map::from_iter([("group".to_owned(), json!(group)), ("keys".to_owned(), json!(keys))]);
+    if !absent.is_empty() {
+        report.insert("not_cached".to_owned(), json!(absent));
+    }
+    let action = format!("remove of {key_list} from group {group}");
+    let outcome = print_result(shared, &result, report, &success, &action)?;
+    if shared.output == Output::Text && !absent.is_empty() {
+        writeln!(stderr(), "warning: no node had {} cached: {}", absent.join(", "), keys_hint(group))?;
+    }
+    Ok(outcome)
 }
 
 pub(crate) async fn remove_matching(

@@ -1,5 +1,7 @@
 //! Tests the exit codes and output of the `groupcachectl` binary.
 
+mod keys;
+
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
 

@@ -6,13 +6,14 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use ahash::RandomState;
+use bytes::Bytes;
 use groupcache_store::scale::Scale;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::activity::recent::{Event, KeyRates, Recent};
+use crate::activity::recent::{Event, KeyRates, MAX_KEY_BYTES, Recent};
 use crate::activity::sample::stride;
-use crate::explanation::{FailedRemove, LastLoad};
+use crate::explanation::{FailedRemove, LastLoad, NotCached, OversizeValue};
 
 pub mod recent;
 mod sample;
@@ -38,6 +39,8 @@ pub struct Notes {
     pub emptied: Option<Instant>,
     /// The last Remove that failed.
     pub failed_remove: Option<FailedRemove>,
+    /// The last value that was too large to cache.
+    pub oversize: Option<OversizeValue>,
 }
 
 impl Notes {
@@ -59,7 +62,14 @@ impl Activity {
     /// Starts without any activity.
     pub fn new(hasher: RandomState, scale: Scale) -> Self {
         let recent = Recent::new(hasher, scale);
-        let notes = Notes { recent, last_loads: Vec::new(), scale, emptied: None, failed_remove: None };
+        let notes = Notes {
+            recent,
+            last_loads: Vec::new(),
+            scale,
+            emptied: None,
+            failed_remove: None,
+            oversize: None,
+        };
         Activity { stride: AtomicU8::new(stride(1)), notes: Box::new(Mutex::new(notes)) }
     }
 
@@ -95,7 +105,14 @@ impl Activity {
         if let Some(duration) = load.duration {
             self.with_recent(load.ended, |recent| recent.add_load(key, duration));
         }
-        self.notes.lock().set_last_load(hash, load);
+        let mut notes = self.notes.lock();
+        if let Err(reason @ (NotCached::TooLarge | NotCached::NoRoom)) = load.fate
+            && let Ok(Some(value_bytes)) = load.result
+        {
+            let key = Bytes::copy_from_slice(&key[..key.len().min(MAX_KEY_BYTES)]);
+            notes.oversize = Some(OversizeValue { at: load.ended, key, value_bytes, reason });
+        }
+        notes.set_last_load(hash, load);
     }
 
     /// The hottest keys.

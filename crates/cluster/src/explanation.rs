@@ -89,6 +89,20 @@ pub struct LastLoad {
     pub fate: Result<Option<Instant>, NotCached>,
 }
 
+/// A loaded value that was not cached because of its size.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OversizeValue {
+    /// When its load ended.
+    pub at: Instant,
+    /// Its key, truncated to 1,024 bytes.
+    pub key: Bytes,
+    /// Its length.
+    pub value_bytes: usize,
+    /// The limit that it exceeds.
+    pub reason: NotCached,
+}
+
 /// A Remove or Flush that this node coordinated, and that failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -111,7 +125,6 @@ impl FailedRemove {
 
 /// What the audit of a group has found on this node. Its counters are in [`Stats`](crate::stats::Stats).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct AuditReport {
     /// The percentage of entries that it samples.
     pub percent: u32,

@@ -40,7 +40,7 @@
 //! * `dispatch`: handles peer requests. `invalidation`: answers the purges of other nodes.
 //! * [`leases`]: renews the read lease. [`direct`]: when this node restricts itself, so that writes can skip it.
 //! * [`handoff`]: moves the entries after a ring change. [`lending`]: the leases of near caches.
-//! * [`roles`]: what key-value groups know of their process.
+//! * [`roles`]: what key-value groups know of their process. [`keys`]: lists a node's keys.
 //!
 //! The library does no I/O, and knows nothing of Kubernetes, environment variables or wire formats.
 
@@ -50,6 +50,7 @@ pub mod group;
 pub mod groups;
 pub mod handoff;
 mod invalidation;
+pub mod keys;
 pub mod leases;
 pub mod lending;
 pub mod memory;

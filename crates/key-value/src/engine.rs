@@ -26,7 +26,7 @@ use groupcache_cluster::view::View;
 use groupcache_cluster::write_deadlines::WriteDeadlines;
 use groupcache_ring::State;
 use groupcache_ring::hash::xxh64;
-use groupcache_store::cache::Caches;
+use groupcache_store::cache::{Caches, KeyScan, ListedKey};
 use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::scale::Scale;
 use groupcache_store::value::{Entry, IntoKey, Key, Outcome};
@@ -413,6 +413,18 @@ impl Engine {
         is_wanted: impl Fn(&[u8]) -> bool + Send + 'static,
     ) -> Option<Vec<(u64, Key)>> {
         scan::keys(&self.node, KeyRange { from, limit, prefixes }, is_wanted).await
+    }
+
+    /// One step of a scan of this node's entries, and the next cursor; `None` if it may not serve them.
+    #[must_use]
+    pub fn scan_step(&self, scan: KeyScan<'_>) -> Option<(Vec<ListedKey>, Option<u64>)> {
+        scan::step(&self.node, scan)
+    }
+
+    /// The number of the layout that this node's entries belong to; 0 before the first.
+    #[must_use]
+    pub fn layout_number(&self) -> u64 {
+        self.node.table.contents().placement.as_ref().map_or(0, |placement| placement.layout.epoch.number)
     }
 
     /// Gets a key, or gives this caller its fill lock.

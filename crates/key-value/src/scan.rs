@@ -8,6 +8,7 @@ use futures::future::join_all;
 use groupcache_cluster::answer::Origin;
 use groupcache_cluster::simulation::uses_blocking_threads;
 use groupcache_ring::hash::xxh64;
+use groupcache_store::cache::{KeyScan, ListedKey};
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
@@ -51,6 +52,16 @@ pub(crate) async fn count(node: &Node) -> u64 {
     }
     let copies = if contents.settings.is_replicated() { counts.len() } else { contents.settings.copies };
     counts.iter().sum::<u64>().div_ceil(copies.min(counts.len()).max(1) as u64)
+}
+
+/// One step of a scan of this node's entries, with backups and hot copies; `None` if it may not serve them.
+pub(crate) fn step(node: &Node, scan: KeyScan<'_>) -> Option<(Vec<ListedKey>, Option<u64>)> {
+    let contents = node.table.contents();
+    node.table.lookup_time(&contents, Origin::Client)?;
+    Some(scan.step(&contents.caches, node.table.recency.tick(), |entry, is_hot| {
+        let stamp = entry.source_version();
+        if is_hot { contents.is_valid_copy(stamp) } else { contents.is_valid(entry.key_bytes(), stamp) }
+    }))
 }
 
 /// The first `limit` wanted keys from the hash `from` on. Each starts with one of `prefixes`.

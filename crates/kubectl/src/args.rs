@@ -87,6 +87,11 @@ impl Args {
         matches!(self.command, Command::Inspect(InspectCommand::Check))
     }
 
+    /// Whether the command must also reach the pods that start while it runs.
+    pub(crate) fn follows_pods(&self) -> bool {
+        matches!(self.command, Command::Inspect(InspectCommand::Keys(_)))
+    }
+
     pub(crate) fn shows_checks(&self) -> bool {
         self.is_check() || matches!(self.command, Command::Inspect(InspectCommand::Status))
     }

@@ -44,9 +44,9 @@ async fn connect_and_run(args: &mut Args) -> anyhow::Result<Outcome> {
     if args.has_address && !args.is_before_installation {
         return run(&args.shared, &args.command).await;
     }
-    let mut forwards = Forwards::default();
+    let forwards = Forwards::default();
     let time_limit = args.shared.deadline.unwrap_or(DEFAULT_TIMEOUT).max(DEFAULT_TIMEOUT);
-    let connected = timeout(time_limit, connect(args, &mut forwards)).await;
+    let connected = timeout(time_limit, connect(args, &forwards)).await;
     let connected =
         connected.with_context(|| format!("the API server did not respond within {time_limit:?}")).flatten();
     match connected {
@@ -64,15 +64,16 @@ async fn connect_and_run(args: &mut Args) -> anyhow::Result<Outcome> {
         }
         connected => connected?,
     }
-    args.shared.found.nodes = Some(forwards.nodes.clone());
-    args.shared.address = forwards.nodes.keys().map(ToString::to_string).collect::<Vec<_>>().join(",");
+    args.shared.found.nodes = Some(forwards.nodes.subscribe());
+    args.shared.address =
+        forwards.nodes.borrow().keys().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let result = run(&args.shared, &args.command).await;
     forwards.report_failures();
     result
 }
 
 /// Opens a port-forward to each node, and adds the discovered addresses and credentials to the arguments.
-async fn connect(args: &mut Args, forwards: &mut Forwards) -> anyhow::Result<()> {
+async fn connect(args: &mut Args, forwards: &Forwards) -> anyhow::Result<()> {
     let client = api::connect(&args.kubernetes).await?;
     if args.is_before_installation {
         args.shared.found.checks = checks::before_installation(&client).await?;
@@ -101,5 +102,9 @@ async fn connect(args: &mut Args, forwards: &mut Forwards) -> anyhow::Result<()>
         bail!("no pod of the CacheCluster {} is running", cluster.metadata.name.unwrap_or_default());
     }
     secrets::add(&client, &cluster, args).await?;
-    forwards.open(&client, running).await
+    forwards.open(&client, running).await?;
+    if args.follows_pods() {
+        tokio::spawn(forwards.clone().follow(client, cluster));
+    }
+    Ok(())
 }

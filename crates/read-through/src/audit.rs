@@ -24,7 +24,6 @@ use crate::owners::is_mine;
 use crate::state::GroupState;
 
 pub(crate) mod fingerprint;
-pub(crate) mod report;
 pub(crate) mod schedule;
 pub(crate) mod start;
 pub(crate) mod suspects;

@@ -39,7 +39,6 @@ mod sync;
 mod tables;
 mod ttl;
 
-pub use audit::report::audit_report;
 pub use direct::group_replicas::GroupReplicas;
 pub use direct::replica_set::{ReplicaSet, Replication};
 pub use handoff::Handoff;

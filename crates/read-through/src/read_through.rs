@@ -9,7 +9,7 @@ use groupcache_cluster::answer::{Answer, GetFailure, Origin};
 use groupcache_cluster::budget::ValueBudget;
 use groupcache_cluster::caller::CallerLoader;
 use groupcache_cluster::direct::PlacementId;
-use groupcache_cluster::explanation::{Explanation, FailedRemove, HotKey};
+use groupcache_cluster::explanation::{AuditReport, Explanation, FailedRemove, HotKey, OversizeValue};
 use groupcache_cluster::failure::{RemoveError, SetError};
 use groupcache_cluster::leases::{Entries, Leases};
 use groupcache_cluster::loader::Loader;
@@ -435,6 +435,19 @@ impl ReadThrough {
     #[must_use]
     pub fn load_times(&self) -> Vec<(Duration, u64)> {
         self.cache.recorder.activity.load_times(self.cache.leases.clock().now())
+    }
+
+    /// What the audit has found on this node; `None` if the group is not audited.
+    #[must_use]
+    pub fn audit_report(&self) -> Option<AuditReport> {
+        let percent = self.settings().audit_percent;
+        (percent > 0).then(|| AuditReport { percent, missed: self.cache.suspects.missed() })
+    }
+
+    /// The last value from a loader or a getter that was too large to cache.
+    #[must_use]
+    pub fn last_oversize(&self) -> Option<OversizeValue> {
+        self.cache.recorder.activity.with_notes(|notes| notes.oversize.clone())
     }
 
     /// The last Remove or Flush that this node coordinated and that failed.

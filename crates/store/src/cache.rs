@@ -37,6 +37,7 @@ mod expired;
 mod ghosts;
 mod hiding;
 mod index;
+mod keys;
 mod limits;
 mod links;
 mod manual;
@@ -60,6 +61,7 @@ pub use dictionaries::{COMPRESSIBLE_BYTES, CompressedTotals, CompressedValue, DI
 pub use entry::{EntrySummary, Hit, StoredEntry};
 pub use expired::{Expired, Listing};
 pub use hiding::Invalidations;
+pub use keys::{KeyScan, ListedKey};
 pub use limits::Limits;
 pub use manual::ManualCache;
 pub use recency::Victim;

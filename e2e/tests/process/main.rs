@@ -21,6 +21,7 @@ mod ipv6;
 mod joined;
 mod joined_restarts;
 mod key_value;
+mod keys;
 mod linearizable;
 mod loader_fails;
 mod many_near_caches;

@@ -23,6 +23,7 @@ use groupcache_proto::cache::session_service_server::SERVICE_NAME as SESSIONS;
 use groupcache_proto::family::group_cache_server::{GroupCacheServer, SERVICE_NAME as FAMILY};
 use groupcache_proto::galaxy::galaxy_cache_server::GalaxyCacheServer;
 use groupcache_proto::inspect::inspect_service_server::SERVICE_NAME as INSPECT;
+use groupcache_proto::inspect::key_service_server::SERVICE_NAME as KEYS;
 use groupcache_proto::inspect::replication_service_server::SERVICE_NAME as REPLICATION;
 use groupcache_proto::inspect::sizing_service_server::SERVICE_NAME as SIZING;
 use tonic::service::Routes;
@@ -94,6 +95,7 @@ pub fn data(
             .with_service_name(INSPECT)
             .with_service_name(SIZING)
             .with_service_name(REPLICATION)
+            .with_service_name(KEYS)
             .with_service_name("grpc.health.v1.Health")
     };
     // Older tools, grpcurl among them, know only v1alpha.

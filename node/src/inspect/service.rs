@@ -1,11 +1,14 @@
 //! The gRPC services of `groupcache.inspect.v1` on the data port. A caller sees the groups in which it may Get.
 
+mod keys;
+
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use groupcache_group::value::Key;
 use groupcache_member::replicas;
 use groupcache_proto::inspect as wire;
 use groupcache_proto::inspect::inspect_service_server::{InspectService, InspectServiceServer, SERVICE_NAME};
+use groupcache_proto::inspect::key_service_server::{self, KeyServiceServer};
 use groupcache_proto::inspect::replication_service_server::{
     self, ReplicationService, ReplicationServiceServer,
 };
@@ -16,6 +19,7 @@ use crate::calls::responses::status;
 use crate::data::gate;
 use crate::grpc::server::caller_of;
 use crate::grpc::{MAX_QUERY_BYTES, request_body};
+use crate::inspect::service::keys::KeyServer;
 use crate::inspect::{Inspector, hot_keys};
 
 /// The routes of the services, behind the check of tokens.
@@ -25,11 +29,14 @@ pub(crate) fn routes(inspector: Inspector) -> Router {
     let sizing = SizingServiceServer::new(inspector.clone()).max_decoding_message_size(MAX_QUERY_BYTES);
     let replication =
         ReplicationServiceServer::new(inspector.clone()).max_decoding_message_size(MAX_QUERY_BYTES);
+    let keys =
+        KeyServiceServer::new(KeyServer::new(inspector.clone())).max_decoding_message_size(MAX_QUERY_BYTES);
     let service = InspectServiceServer::new(inspector).max_decoding_message_size(MAX_QUERY_BYTES);
     Router::new()
         .route_service(&format!("/{SERVICE_NAME}/{{call}}"), service)
         .route_service(&format!("/{}/{{call}}", sizing_service_server::SERVICE_NAME), sizing)
         .route_service(&format!("/{}/{{call}}", replication_service_server::SERVICE_NAME), replication)
+        .route_service(&format!("/{}/{{call}}", key_service_server::SERVICE_NAME), keys)
         .route_layer(from_fn_with_state((incoming, MAX_QUERY_BYTES), request_body::reserve_for_messages))
         .route_layer(from_fn_with_state(access, gate::authenticate))
 }

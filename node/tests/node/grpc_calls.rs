@@ -79,6 +79,7 @@ fn requests(service: &str, method: &str, get: &wire::GetRequest) -> Vec<(Subject
         ("CacheService", "GetMany" | "Set" | "Remove" | "RemoveMany" | "RemoveMatching" | "Fill")
         | ("LoadTokenService", "CompleteLoad" | "RenewLoad")
         | ("InspectService", "Explain")
+        | ("KeyService", "ListKeys")
         | ("GroupCache", "Get")
         | ("GalaxyCache", "GetFromPeer" | "PeekPeer") => vec![plain],
         ("LoadTokenService", "GetOrLoad") => {

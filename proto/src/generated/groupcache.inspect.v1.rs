@@ -143,6 +143,9 @@ pub struct GroupStatus {
     /// Gets from other nodes.
     #[prost(uint64, tag = "12")]
     pub peer_gets: u64,
+    /// The last loaded value that was too large to cache. Absent: there was none.
+    #[prost(message, optional, tag = "24")]
+    pub last_oversize: ::core::option::Option<OversizeValue>,
     /// The change feeds that invalidate its entries.
     #[prost(message, repeated, tag = "13")]
     pub feeds: ::prost::alloc::vec::Vec<FeedStatus>,
@@ -186,6 +189,22 @@ pub struct MissedRemove {
     /// True if `key` is truncated to 1,024 bytes.
     #[prost(bool, tag = "3")]
     pub is_cut: bool,
+}
+/// OversizeValue is a value from a loader or a getter that was returned, but not cached.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OversizeValue {
+    /// Milliseconds since its load ended.
+    #[prost(uint64, tag = "1")]
+    pub age_ms: u64,
+    /// Truncated to 1,024 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    /// The length of the value.
+    #[prost(uint64, tag = "3")]
+    pub value_bytes: u64,
+    /// The limit that it exceeds, as a human-readable message.
+    #[prost(string, tag = "4")]
+    pub reason: ::prost::alloc::string::String,
 }
 /// FeedStatus is the state of a change feed at one node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1,9 +1,11 @@
 //! The arguments of the inspection commands.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::time::Duration;
 
+use anyhow::Context;
 use clap::{Subcommand, ValueEnum};
+use groupcache_proto::inspection::from_printable;
 
 /// The inspection commands.
 #[derive(Debug, Subcommand)]
@@ -23,13 +25,18 @@ pub enum InspectCommand {
         #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u8).range(1..=32))]
         limit: u8,
     },
+    /// List the cached keys of a group, most used first, with the size of the value and the remaining TTL.
+    ///
+    /// Each key is on one line, with escape sequences for control characters, and tabs between the columns. `load
+    /// --keys-file` reads this format. The exit code is 1 if a node's keys are missing.
+    Keys(KeysArgs),
     /// Show the owners, copies and last load of a key, or why it is not cached. The key is not loaded.
     Explain {
         /// The group's name.
         group: String,
         /// The key.
         key: OsString,
-        /// Interpret escape sequences in the key, such as \n or \xff, as printed by `hot`.
+        /// Interpret escape sequences in the key, such as \n or \xff, as printed by `hot` and `keys`.
         #[arg(long)]
         escaped: bool,
     },
@@ -37,6 +44,34 @@ pub enum InspectCommand {
     Sizing,
     /// Run health checks and suggest fixes. The exit code is 1 if a check fails; warnings do not affect it.
     Check,
+}
+
+/// The arguments of `keys`.
+#[derive(Debug, clap::Args)]
+pub struct KeysArgs {
+    /// The group's name.
+    pub(crate) group: String,
+    /// List only the keys that start with this text.
+    #[arg(long)]
+    pub(crate) prefix: Option<OsString>,
+    /// Interpret escape sequences in the prefix, such as \n or \xff.
+    #[arg(long, requires = "prefix")]
+    pub(crate) escaped: bool,
+    /// Instead of the keys, show the number of entries and their memory by prefix. Each key counts once.
+    #[arg(long)]
+    pub(crate) sum: bool,
+    /// The ASCII characters that end a prefix in --sum.
+    #[arg(long, value_name = "CHARACTERS", default_value = ":/", requires = "sum")]
+    pub(crate) separators: String,
+}
+
+/// The bytes of a key or a prefix on the command line.
+pub(super) fn key_bytes(argument: &OsStr, is_escaped: bool) -> anyhow::Result<Vec<u8>> {
+    if !is_escaped {
+        return Ok(argument.as_encoded_bytes().to_vec());
+    }
+    let bytes = argument.to_str().and_then(from_printable);
+    bytes.context(r"the key has an invalid escape: write a backslash as \\")
 }
 
 /// A rate by which keys are ranked.

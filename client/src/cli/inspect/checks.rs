@@ -20,7 +20,7 @@ const RECENT_REMOVE_MS: u64 = 15 * 60 * 1000;
 const MEMORY_PERCENT: u64 = 90;
 
 /// The loader of a group whose callers load its values. It has no address that could be wrong.
-const CALLER_LOADER: &str = "Caller";
+pub(super) const CALLER_LOADER: &str = "Caller";
 
 /// Runs every check for which there is enough data.
 pub(super) fn of(nodes: &NodeResponses<StatusResponse>) -> Vec<Check> {
@@ -57,6 +57,7 @@ pub(super) fn of(nodes: &NodeResponses<StatusResponse>) -> Vec<Check> {
     checks.extend(voters::checks(&nodes.answers));
     checks.extend(writes::check(&nodes.answers));
     checks.extend(of_groups(&nodes.answers));
+    checks.extend(of_value_sizes(&nodes.answers));
     checks.extend(audit::checks(&nodes.answers));
     checks.extend(of_queries(&nodes.answers));
     checks.extend(of_feeds(&nodes.answers));
@@ -247,6 +248,30 @@ fn failed_remove(node: &str, group: &GroupStatus) -> Option<String> {
         group.name,
         millis(failed.age_ms),
         failed.reason
+    ))
+}
+
+/// Returns a check only if it has findings, because nodes of release 0.8 report none.
+fn of_value_sizes(nodes: &[StatusResponse]) -> Option<Check> {
+    let mut by_group = BTreeMap::new();
+    for (_, group) in groups(nodes) {
+        if let Some(value) = group.last_oversize.as_ref().filter(|value| value.age_ms <= refusals::RECENT_MS)
+        {
+            let key = printable(&value.key);
+            let bytes = size(value.value_bytes);
+            let age = millis(value.age_ms);
+            let finding = format!("group {}: key {key}, {bytes}, {age} ago: {}", group.name, value.reason);
+            by_group.insert(&group.name, finding);
+        }
+    }
+    if by_group.is_empty() {
+        return None;
+    }
+    Some(Check::new(
+        ["no value was too large to cache", "values were too large to cache in the last 15 minutes"],
+        Warning,
+        by_group.into_values(),
+        "every Get of such a key loads it: raise the limit (maxValueBytes is at most 8Mi), or split the value",
     ))
 }
 

@@ -26,6 +26,14 @@ pub(super) async fn add_members(fanout: &mut Fanout<'_>) {
     }
 }
 
+/// Looks for the nodes again, as at the start of the command.
+pub(super) async fn add_new_nodes(fanout: &mut Fanout<'_>) {
+    // The name may have no address for a moment.
+    let Ok(mut found) = Fanout::without_retries(fanout.shared()).await else { return };
+    add_members(&mut found).await;
+    fanout.merge(found);
+}
+
 /// Whether `seed` is the address that the node reports for itself.
 async fn is_reached_directly(status: &StatusResponse, seed: SocketAddr) -> bool {
     let Some(own) = status.members.iter().find(|member| member.name == status.node) else { return false };

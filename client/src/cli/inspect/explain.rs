@@ -15,6 +15,9 @@ use crate::cli::inspect::responses::{NodeResponses, service};
 use crate::cli::output::{Outcome, Output, bytes_field};
 use crate::cli::screen::{Screen, millis, size, time};
 
+/// The reasons of an owner that has no record of a key. They are also given for a key that is misspelled.
+const UNKNOWN_KEY_CODES: [&str; 3] = ["not_loaded", "not_set", "no_getter"];
+
 /// The combined view of a key across all nodes.
 struct Summary<'a> {
     owners: &'a [String],
@@ -57,15 +60,24 @@ fn why_not_cached(
     })
 }
 
+pub(super) async fn ask(fanout: &Fanout<'_>, group: &str, key: Bytes) -> NodeResponses<ExplainResponse> {
+    let request = ExplainRequest { group: group.to_owned(), key };
+    let replies = fanout.ask(request, async |channel, request| service(channel).explain(request).await);
+    NodeResponses::new(replies.await, |answer| &answer.node)
+}
+
+/// Where to look if a key is not found.
+pub(crate) fn keys_hint(group: &str) -> String {
+    format!("a library may add a prefix to its keys, or encode them; `keys {group}` lists the cached ones")
+}
+
 pub(super) async fn explain(
     fanout: &Fanout<'_>,
     group: &str,
     key: &[u8],
     output: Output,
 ) -> anyhow::Result<Outcome> {
-    let request = ExplainRequest { group: group.to_owned(), key: Bytes::copy_from_slice(key) };
-    let replies = fanout.ask(request, async |channel, request| service(channel).explain(request).await);
-    let nodes = NodeResponses::new(replies.await, |answer| &answer.node).require_any()?;
+    let nodes = ask(fanout, group, Bytes::copy_from_slice(key)).await.require_any()?;
     let Summary { owners, not_cached, last_load } = Summary::of(&nodes.answers);
     let replicas = nodes.answers.iter().map(|node| &node.replicas[..]).find(|names| !names.is_empty());
     if output == Output::Json {
@@ -86,7 +98,14 @@ pub(super) async fn explain(
     let mut screen = Screen::new();
     nodes.show_failures(&mut screen);
     screen.item("Key:        ", &format!("{} in group {group}", printable(key)));
-    screen.item("Cached:     ", &describe_state(not_cached.as_ref(), &nodes.answers));
+    match &not_cached {
+        Some(reason) if UNKNOWN_KEY_CODES.contains(&&*reason.code) && last_load.is_none() => {
+            screen.item("Cached:     ", "no: no node knows this key");
+            screen.item("Hint:       ", &keys_hint(group));
+            screen.item("Otherwise:  ", &reason.message);
+        }
+        reason => screen.item("Cached:     ", &describe_state(reason.as_ref(), &nodes.answers)),
+    }
     if let Some(tags) = nodes.answers.iter().find_map(describe_tags) {
         screen.item("Tags:       ", &tags);
     }

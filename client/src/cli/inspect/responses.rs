@@ -13,7 +13,7 @@ use crate::cli::output::Outcome;
 use crate::cli::screen::Screen;
 
 /// The maximum response size: enough for the status of 10,000 groups with their histograms.
-const MAX_ANSWER_BYTES: usize = 64 << 20;
+pub(super) const MAX_ANSWER_BYTES: usize = 64 << 20;
 
 pub(super) fn service(channel: Channel) -> InspectServiceClient<Channel> {
     InspectServiceClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES)

@@ -1,10 +1,12 @@
 //! Key selection for the load generator: Zipf-distributed or sequential.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
+use groupcache_proto::inspection::from_printable;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -12,6 +14,8 @@ use crate::cli::args::{KeysFrom, LoadArgs};
 
 /// Characters whose names are generated from the code point. Loaders of names leave them out.
 const GENERATED_NAMES: [&str; 2] = ["CJK UNIFIED IDEOGRAPH-", "HANGUL SYLLABLE "];
+
+const DEFAULT_KEYS: usize = 10_000;
 
 /// The keys of a load, the most popular first.
 #[derive(Debug)]
@@ -32,17 +36,16 @@ pub(crate) struct KeySequence {
 
 impl Keys {
     pub(crate) fn new(load: &LoadArgs) -> anyhow::Result<Keys> {
-        let limit = load.keys as usize;
+        let limit = match load.keys {
+            Some(keys) => keys as usize,
+            None if load.once && load.keys_file.is_some() => usize::MAX,
+            None => DEFAULT_KEYS,
+        };
         let keys = if let Some(key) = &load.cold_key {
             vec![Bytes::from(key.clone())]
         } else if let Some(file) = &load.keys_file {
-            let text =
-                std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
-            text.lines()
-                .filter(|line| !line.is_empty())
-                .take(limit)
-                .map(|line| Bytes::from(line.to_owned()))
-                .collect()
+            let text = read(file).with_context(|| format!("cannot read {}", file.display()))?;
+            text.lines().filter(|line| !line.is_empty()).take(limit).map(key_of_line).collect()
         } else if load.keys_from == Some(KeysFrom::Unicode) {
             unicode().take(limit).collect()
         } else {
@@ -51,6 +54,10 @@ impl Keys {
         };
         ensure!(!keys.is_empty(), "there are no keys");
         Ok(Keys { cumulative: cumulative(keys.len(), load.zipf), keys, position: AtomicUsize::new(0) })
+    }
+
+    pub(crate) fn count(&self) -> u64 {
+        self.keys.len() as u64
     }
 
     pub(crate) fn random(self: &Arc<Self>, seed: u64) -> KeySequence {
@@ -75,6 +82,20 @@ impl KeySequence {
         };
         self.keys.keys[at].clone()
     }
+}
+
+fn read(file: &Path) -> std::io::Result<String> {
+    if file == Path::new("-") {
+        std::io::read_to_string(std::io::stdin())
+    } else {
+        std::fs::read_to_string(file)
+    }
+}
+
+/// The key in a line of the `keys` command. One that has other backslashes was not escaped, and is taken as it is.
+fn key_of_line(line: &str) -> Bytes {
+    let text = line.split_once('\t').map_or(line, |(key, _)| key);
+    from_printable(text).unwrap_or_else(|| text.into()).into()
 }
 
 /// Returns the keys of all individually named characters, in order.
@@ -118,6 +139,12 @@ mod tests {
         let mut both = [keys.in_turn(), keys.in_turn()];
         let keys: Vec<_> = (0..6).map(|n| both[n % 2].next_key()).collect();
         assert_eq!(keys, ["a", "b", "c", "a", "b", "c"]);
+    }
+
+    #[test]
+    fn a_line_has_an_escaped_key_or_a_plain_one() {
+        assert_eq!(key_of_line(" a\\t\\xff \t12B\tnever"), &b" a\t\xff "[..]);
+        assert_eq!(key_of_line(r"App\Models\User 7"), r"App\Models\User 7");
     }
 
     #[test]

@@ -7,7 +7,6 @@ use groupcache_group::group::{Settings, Source};
 use groupcache_group::memory;
 use groupcache_group::stats::Stats;
 use groupcache_group::value::Key;
-use groupcache_read_through::audit_report;
 use tokio::time::sleep;
 
 use crate::callers::long_deadline;
@@ -94,7 +93,7 @@ async fn a_change_without_a_remove_is_named_after_the_grace_period_and_removed_e
     sleep(SECOND).await;
     assert_eq!(verdicts(&cluster), [0, 1, 0, 0]);
     assert_eq!(read(&cluster, 1, &key).await, 1);
-    let missed = audit_report(&cluster.read_through(0)).unwrap().missed;
+    let missed = cluster.read_through(0).audit_report().unwrap().missed;
     assert_eq!((missed.len(), &missed[0].key[..]), (1, key.as_bytes()));
     assert_eq!(cluster.group(0).explain(&key).missed_remove, Some(missed[0].at));
 }

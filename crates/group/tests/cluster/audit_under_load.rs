@@ -13,7 +13,6 @@ use groupcache_group::memory;
 use groupcache_group::metadata::Metadata;
 use groupcache_group::stats::Stats;
 use groupcache_group::value::Key;
-use groupcache_read_through::audit_report;
 use groupcache_ring::State;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -160,7 +159,7 @@ impl Application {
         let found = self.total(|stats| stats.audit_missed) - before;
         assert!((90..=100).contains(&found), "{found} of {forgotten:?}");
         for at in 0..NODES {
-            for missed in audit_report(&self.cluster.read_through(at)).unwrap().missed {
+            for missed in self.cluster.read_through(at).audit_report().unwrap().missed {
                 let allowed = &self.keys[CHANGING.end..forgotten.end];
                 assert!(allowed.iter().any(|key| key.as_bytes() == missed.key), "{missed:?}");
             }

@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use anyhow::Context;
 use futures::{SinkExt, StreamExt};
@@ -15,7 +15,8 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::Role;
 
-/// The response for each path. One with a `code` is an error; other paths return 404.
+/// The response for each path. One with a `code` is an error; other paths return 404. One with `later` is
+/// replaced by that after its first use, and a port-forward with `node` leads to that address.
 pub(crate) type Answers = HashMap<String, Value>;
 
 pub(crate) fn failure(code: u16, message: &str) -> Value {
@@ -25,7 +26,7 @@ pub(crate) fn failure(code: u16, message: &str) -> Value {
 /// Starts the server. It runs until the test ends.
 pub(crate) async fn start(answers: Answers, node: SocketAddr) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let answers = Arc::new(answers);
+    let answers = Arc::new(Mutex::new(answers));
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
@@ -37,7 +38,7 @@ pub(crate) async fn start(answers: Answers, node: SocketAddr) -> SocketAddr {
 
 async fn answer(
     mut stream: BufReader<TcpStream>,
-    answers: Arc<Answers>,
+    answers: Arc<Mutex<Answers>>,
     node: SocketAddr,
 ) -> anyhow::Result<()> {
     let mut head = String::new();
@@ -50,7 +51,15 @@ async fn answer(
     let header = |name: &str| head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
     let path = head.split([' ', '?']).nth(1).context("no request")?;
     stream.read_exact(&mut vec![0; header("content-length").unwrap_or("0").parse()?]).await?;
-    if let Some(key) = header("sec-websocket-key").filter(|_| !answers.contains_key(path)) {
+    let prepared = answers.lock().unwrap().get(path).cloned();
+    if let Some(later) = prepared.as_ref().and_then(|answer| answer.get("later")) {
+        answers.lock().unwrap().insert(path.to_owned(), later.clone());
+    }
+    let node = match &prepared {
+        None => Some(node),
+        Some(answer) => answer["node"].as_str().map(str::parse).transpose()?,
+    };
+    if let Some((key, node)) = header("sec-websocket-key").zip(node) {
         let accepted = format!(
             "HTTP/1.1 101 Switching Protocols\r\nconnection: Upgrade\r\nupgrade: websocket\r\n\
              sec-websocket-protocol: v4.channel.k8s.io\r\nsec-websocket-accept: {}\r\n\r\n",
@@ -59,7 +68,7 @@ async fn answer(
         stream.write_all(accepted.as_bytes()).await?;
         return forward(WebSocketStream::from_raw_socket(stream, Role::Server, None).await, node).await;
     }
-    let body = answers.get(path).cloned().unwrap_or_else(|| failure(404, "not found"));
+    let body = prepared.unwrap_or_else(|| failure(404, "not found"));
     let code = body["code"].as_u64().unwrap_or(200);
     Ok(stream
         .write_all(format!("HTTP/1.1 {code} Prepared\r\nconnection: close\r\n\r\n{body}").as_bytes())

@@ -49,6 +49,17 @@ fn certificate() -> (String, String) {
     (made.cert.pem(), made.signing_key.serialize_pem())
 }
 
+async fn start_node(folder: &TempDir, name: &str, members: &str) -> Node {
+    let flags = format!(
+        "node --name={name} --members={members} --config={0}/spec --data-tls-dir={0} --token-dir={0}/tokens \
+         --data-address=127.0.0.1:0 --cluster-address=127.0.0.1:0 --admin-address=127.0.0.1:0",
+        folder.path().display()
+    );
+    Node::start(Args::parse_from(flags.split(' ')).into_config().unwrap(), Shutdown::new(), None)
+        .await
+        .unwrap()
+}
+
 impl Installation {
     async fn start() -> Self {
         let spec = json!({
@@ -71,15 +82,7 @@ impl Installation {
         ] {
             fs::write(folder.path().join(name), text).unwrap();
         }
-        let flags = format!(
-            "node --name=orders-0 --members=orders-0=127.0.0.1:1 --config={0}/spec --data-tls-dir={0} --token-dir={0}/tokens \
-             --data-address=127.0.0.1:0 --cluster-address=127.0.0.1:0 --admin-address=127.0.0.1:0",
-            folder.path().display()
-        );
-        let node =
-            Node::start(Args::parse_from(flags.split(' ')).into_config().unwrap(), Shutdown::new(), None)
-                .await
-                .unwrap();
+        let node = start_node(&folder, "orders-0", "orders-0=127.0.0.1:1").await;
         while !node.readiness().is_ready() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -154,6 +157,7 @@ async fn commands_reach_the_nodes_with_the_token_and_the_certificate_of_the_secr
     shop.expect(&[], "set carts 7 apples", 0, "set in group carts").await;
     shop.expect(&[], "get carts 7 --cache orders -n shop", 0, "apples").await;
     shop.expect(&[], "explain carts 7", 0, "Cached:     yes").await;
+    shop.expect(&[], "keys carts", 0, "7\t6B\tnever\n").await;
     shop.expect(&[], "hot --output json", 0, r#""key":"7""#).await;
     shop.expect(&[], "check", 0, "ok    the operator is running").await;
     shop.expect(&[], "check", 0, "ok    every key-value group has all of its replicas").await;
@@ -163,6 +167,26 @@ async fn commands_reach_the_nodes_with_the_token_and_the_certificate_of_the_secr
     );
     shop.expect(&[(CLUSTERS, failure(500, "it is not asked"))], &format!("status {direct}"), 0, "orders-0")
         .await;
+}
+
+#[tokio::test]
+async fn keys_reaches_a_member_whose_pod_starts_later() {
+    let shop = Installation::start().await;
+    // The two need not reach each other to name their members.
+    let unused = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let [first, second] = unused.each_ref().map(|listener| listener.local_addr().unwrap());
+    let members = format!("first={first},second={second}");
+    let first = start_node(&shop.folder, "first", &members).await;
+    let second = start_node(&shop.folder, "second", &members).await;
+    let pod = |name| json!({"metadata": {"name": name}, "status": {"phase": "Running"}});
+    let mut pods = list(&[pod("first")]);
+    pods["later"] = list(&[pod("first"), pod("second")]);
+    let answers = [
+        (PODS, pods),
+        (&format!("{PODS}/first/portforward"), json!({"node": first.data})),
+        (&format!("{PODS}/second/portforward"), json!({"node": second.data})),
+    ];
+    shop.expect(&answers, "keys carts", 0, "no key is cached in group carts").await;
 }
 
 #[tokio::test]
