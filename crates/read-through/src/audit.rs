@@ -14,19 +14,16 @@ use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
-use crate::audit::fingerprint::Fingerprint;
-use crate::audit::schedule::sample;
-use crate::audit::suspects::Suspect;
 use crate::cache::LocalCache;
+use crate::cache::audit_schedule::sample;
+use crate::cache::fingerprint::Fingerprint;
+use crate::cache::suspects::Suspect;
 use crate::generation::PurgeState;
 use crate::invalidation::remove::Removes;
 use crate::owners::is_mine;
 use crate::state::GroupState;
 
-pub(crate) mod fingerprint;
-pub(crate) mod schedule;
 pub(crate) mod start;
-pub(crate) mod suspects;
 
 /// How long after a change its Remove may arrive, beside the source's lag.
 const GRACE_PERIOD: Duration = Duration::from_secs(30);

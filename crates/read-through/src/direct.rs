@@ -4,8 +4,5 @@
 //! `grant_policy` decides which keys are worth that, and `restrict` drops the entries that such writes would miss.
 //! `group_replicas` is how a node drives all that.
 
-pub(crate) mod grant_policy;
 pub(crate) mod group_replicas;
-pub(crate) mod marks;
-pub(crate) mod replica_set;
 pub(crate) mod restrict;

@@ -36,7 +36,7 @@ use groupcache_store::timestamp::Timestamp;
 use thiserror::Error;
 use tokio::time::Instant;
 
-use crate::invalidation::tombstones::Checkpoint;
+use crate::cache::tombstones::Checkpoint;
 use crate::sync::{Mutex, shards};
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::rules;

@@ -19,31 +19,26 @@ use tokio::time::Instant;
 
 use crate::audit::Audit;
 use crate::cache::LocalCache;
+use crate::cache::flight_outcome::FlightOutcome;
+use crate::cache::waiting_gets::GET_BYTES;
 use crate::flight::{WaitError, Waiter};
 use crate::get::fetch::Fetches;
 use crate::get::fetch::context::FetchContext;
-use crate::get::flight_outcome::FlightOutcome;
 use crate::get::load::Loads;
 use crate::get::miss::{
     KeyRequest, PerKey, answer_in_place_of_error, is_outdated, key_request, key_requests, no_memory,
 };
 use crate::get::refresh::Refreshes;
-use crate::get::waiting_gets::GET_BYTES;
 use crate::owners::{Forwarding, is_mine};
 use crate::recorder::{GetResult, count_for_answer, count_for_result};
 
 pub(crate) mod fetch;
-pub(crate) mod flight_outcome;
-pub(crate) mod getters;
 pub(crate) mod history;
 pub(crate) mod load;
 pub(crate) mod many;
 pub(crate) mod miss;
 pub(crate) mod peek;
 pub(crate) mod refresh;
-pub(crate) mod stale;
-pub(crate) mod waiting_gets;
-pub(crate) mod withdrawals;
 pub(crate) mod without_loading;
 
 /// How often a Get starts over for a getter. Once is normally enough; the limit is for an owner that ignores getters.

@@ -20,7 +20,6 @@ use crate::handoff::throttle::Throttle;
 use crate::handoff::transfer::Transfer;
 
 mod eviction;
-pub(crate) mod previous_rings;
 mod pull;
 pub(crate) mod source;
 pub(crate) mod throttle;

@@ -6,9 +6,9 @@ use groupcache_cluster::view::{Place, View};
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
-use crate::audit::schedule::next_audit;
 use crate::cache::LocalCache;
-use crate::direct::replica_set::Replication;
+use crate::cache::audit_schedule::next_audit;
+use crate::cache::replica_set::Replication;
 use crate::owners::is_mine;
 
 /// The keys with the most Gets, waits and loads.

@@ -6,4 +6,3 @@ pub(crate) mod purge;
 pub(crate) mod remove;
 pub(crate) mod set;
 pub(crate) mod sweep;
-pub(crate) mod tombstones;

@@ -13,7 +13,6 @@ mod directory;
 pub(crate) mod group_loans;
 mod holder;
 pub(crate) mod lender;
-pub(crate) mod loan;
 pub(crate) mod messages;
 pub(crate) mod pending;
 mod queue;

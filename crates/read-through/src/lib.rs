@@ -8,12 +8,14 @@
 //! * `invalidation`: Removes and Sets. `direct`: what lets them skip nodes.
 //! * `audit`: compares loaded values with cached ones, to find missed Removes.
 //! * `handoff`: moves entries after a ring change. `lending`: the leases and copies of clients.
+//! * `loan`: decides what a client may keep.
 //! * `ttl`: applies a shorter TTL to existing entries. `inspect`: diagnostics.
 //! * `tables`: measures and trims what a group takes beside its entries.
 //!
 //! They share these:
 //!
-//! * `cache`: this node's entries. `predictor`: their hit ratio at other sizes. `insert_meter`: how fast they grow.
+//! * `cache`: this node's entries, and below it the tables that the features share.
+//! * `predictor`: their hit ratio at other sizes. `insert_meter`: how fast they grow.
 //! * `state`: its view and settings. `owners`: whom it asks for a key. `recorder`: counters and activity.
 //! * [`flight`]: request coalescing (singleflight). [`generation`]: the check that orders loads against purges.
 //! * `steps`: splits up background work. `sync`: locks and tasks that a model checker can replace.
@@ -29,6 +31,7 @@ mod insert_meter;
 mod inspect;
 mod invalidation;
 mod lending;
+mod loan;
 mod owners;
 mod predictor;
 mod read_through;
@@ -39,8 +42,8 @@ mod sync;
 mod tables;
 mod ttl;
 
+pub use cache::replica_set::{ReplicaSet, Replication};
 pub use direct::group_replicas::GroupReplicas;
-pub use direct::replica_set::{ReplicaSet, Replication};
 pub use handoff::Handoff;
 pub use handoff::source::HandoffSource;
 pub use handoff::throttle::Throttle;

@@ -14,7 +14,7 @@ use groupcache_store::value::Key;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::invalidation::tombstones::{Tombstone, Tombstones};
+use crate::cache::tombstones::{Tombstone, Tombstones};
 use crate::predictor::miniatures::{EntryShape, HALF, Miniatures, Misses};
 use crate::predictor::throttle::HitThrottle;
 use crate::state::GroupState;

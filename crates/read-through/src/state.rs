@@ -18,11 +18,11 @@ use groupcache_store::timestamp::Timestamp;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
-use crate::direct::replica_set::{ReplicaSet, Replication};
+use crate::cache::getters::Getters;
+use crate::cache::previous_rings::PreviousRings;
+use crate::cache::replica_set::{ReplicaSet, Replication};
+use crate::cache::stale::{FoundEntry, stale_if_error, stale_while_revalidate};
 use crate::flight::JoinPolicy;
-use crate::get::getters::Getters;
-use crate::get::stale::{FoundEntry, stale_if_error, stale_while_revalidate};
-use crate::handoff::previous_rings::PreviousRings;
 use crate::owners::is_mine;
 
 /// One of a group's two caches.

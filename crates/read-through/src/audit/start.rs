@@ -8,7 +8,7 @@ use groupcache_store::value::Key;
 use tokio::runtime::Handle;
 use tokio::task::yield_now;
 
-use crate::audit::schedule::sample;
+use crate::cache::audit_schedule::sample;
 use crate::cache::{Asked, LocalCache};
 use crate::owners::is_mine;
 use crate::state::CacheKind;

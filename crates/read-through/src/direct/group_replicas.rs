@@ -6,7 +6,7 @@ use std::time::Duration;
 use groupcache_cluster::peer::PurgeTarget;
 
 use crate::cache::LocalCache;
-use crate::direct::replica_set::{ReplicaSet, Replication};
+use crate::cache::replica_set::{ReplicaSet, Replication};
 use crate::direct::restrict;
 
 /// Which nodes may cache the keys of one group.

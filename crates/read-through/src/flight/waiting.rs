@@ -7,8 +7,8 @@ use groupcache_store::timestamp::Timestamp;
 use groupcache_store::value::Key;
 use tokio::time::{Instant, timeout_at};
 
+use crate::cache::tombstones::Checkpoint;
 use crate::flight::{Flight, Flights, WaitError};
-use crate::invalidation::tombstones::Checkpoint;
 use groupcache_cluster::trace;
 
 /// A Get that waits for a flight. Dropping it leaves the flight.

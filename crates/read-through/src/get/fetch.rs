@@ -24,12 +24,12 @@ use groupcache_store::timestamp::Timestamp;
 use smallvec::smallvec;
 use tokio::time::Instant;
 
+use crate::cache::flight_outcome::FlightOutcome;
+use crate::cache::grant_policy::HotFetch;
 use crate::cache::{Asked, LocalCache};
-use crate::direct::grant_policy::HotFetch;
 use crate::flight::{JoinPolicy, WaitError, Waiter, spawn_flights, start_span, while_active};
 use crate::get::fetch::call_time::CallTime;
 use crate::get::fetch::context::{FetchContext, Step, has_grant};
-use crate::get::flight_outcome::FlightOutcome;
 use crate::get::load::Loads;
 use crate::get::miss::{
     Coverage, JoinedFlight, KeyRequest, Miss, PerKey, finish_miss, flights, is_outdated, join_or_start,

@@ -23,10 +23,10 @@ use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, timeout_at};
 
 use crate::audit::{Audit, AuditedLoad};
+use crate::cache::flight_outcome::FlightOutcome;
 use crate::cache::{Asked, LocalCache};
 use crate::flight::{FlightLeader, JoinPolicy, spawn_flights, start_span, while_active};
 use crate::generation::PurgeState;
-use crate::get::flight_outcome::FlightOutcome;
 use crate::get::load::admission::admit;
 use crate::get::load::revalidation::Revalidation;
 use crate::get::miss::{JoinedFlight, KeyRequest, Miss, finish_miss, flights, join_or_start};

@@ -16,11 +16,11 @@ use groupcache_store::value::{Entry, Key, Outcome};
 use smallvec::SmallVec;
 use tokio::time::Instant;
 
+use crate::cache::flight_outcome::FlightOutcome;
+use crate::cache::stale::FoundEntry;
 use crate::cache::{LocalCache, MAX_FLIGHTS};
 use crate::flight::{FlightLeader, Flights, JoinPolicy, LateJoin, TooManyFlights, Waiter};
 use crate::generation::PurgeState;
-use crate::get::flight_outcome::FlightOutcome;
-use crate::get::stale::FoundEntry;
 use crate::state::GroupState;
 
 /// The retry delay for callers that were rejected because of too many flights.

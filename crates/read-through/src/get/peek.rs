@@ -21,8 +21,8 @@ use groupcache_ring::{Member, Version};
 use groupcache_store::metadata::Item;
 use tokio::time::Instant;
 
+use crate::cache::flight_outcome::FlightOutcome;
 use crate::cache::{Asked, LocalCache, time_before_load};
-use crate::get::flight_outcome::FlightOutcome;
 use crate::get::miss::{Miss, finish_miss};
 use crate::get::peek::peer_health::PeerHealth;
 use crate::get::peek::time_limits::TimeLimits;

@@ -24,16 +24,16 @@ use groupcache_cluster::stats::Count;
 use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::audit::schedule::time_ahead;
 use crate::cache::LocalCache;
+use crate::cache::audit_schedule::time_ahead;
+use crate::cache::flight_outcome::FlightOutcome;
+use crate::cache::stale::{FoundEntry, stale_while_revalidate};
 use crate::flight::{JoinPolicy, Waiter};
 use crate::get::fetch::Fetches;
 use crate::get::fetch::context::{FETCH_MARGIN, FetchContext};
-use crate::get::flight_outcome::FlightOutcome;
 use crate::get::load::Loads;
 use crate::get::miss::{JoinedFlight, KeyRequest, join_or_start, key_requests};
 use crate::get::refresh::queue::{Limits, Reason, RefreshQueue, Sender, Step};
-use crate::get::stale::{FoundEntry, stale_while_revalidate};
 use crate::owners::is_mine;
 use crate::state::GroupState;
 

@@ -21,10 +21,10 @@ use groupcache_store::value::Key;
 use thiserror::Error;
 use tokio::time::{Instant, sleep};
 
+use crate::cache::previous_rings::donor;
 use crate::cache::{Asked, LocalCache};
 use crate::generation::PurgeState;
 use crate::handoff::eviction::UnownedEntries;
-use crate::handoff::previous_rings::donor;
 use crate::handoff::throttle::{CALL_COST, Throttle, cost};
 use crate::owners::is_mine;
 use crate::state::CacheKind;

@@ -14,8 +14,8 @@ use groupcache_store::value::Key;
 use thiserror::Error;
 use tokio::time::Instant;
 
-use crate::audit::schedule::schedule;
 use crate::cache::LocalCache;
+use crate::cache::audit_schedule::schedule;
 use crate::generation::{Generation, Generations, PurgeEffect, TooManyChanges};
 use crate::invalidation::sweep::Sweeper;
 use crate::lending::pending::PendingHolders;

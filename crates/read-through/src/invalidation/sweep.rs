@@ -12,7 +12,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
 use crate::cache::LocalCache;
-use crate::invalidation::tombstones::MAX_TOMBSTONES;
+use crate::cache::tombstones::MAX_TOMBSTONES;
 
 /// The delay before a sweep for each entry that it will visit: about a hundred times what the visit takes.
 const DELAY_PER_ENTRY: Duration = Duration::from_micros(10);

@@ -11,7 +11,7 @@ use groupcache_store::timestamp::Timestamp;
 use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::Instant;
 
-use crate::invalidation::tombstones::Tombstone;
+use crate::cache::tombstones::Tombstone;
 
 /// The index of the smallest miniature.
 pub(super) const HALF: usize = 0;

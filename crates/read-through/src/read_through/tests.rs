@@ -19,8 +19,8 @@ use tokio::sync::Semaphore;
 
 use super::*;
 use crate::cache::Asked;
+use crate::cache::flight_outcome::FlightOutcome;
 use crate::generation::PurgeState;
-use crate::get::flight_outcome::FlightOutcome;
 use crate::get::miss::key_requests;
 use crate::state::CacheKind;
 

@@ -11,7 +11,7 @@ use groupcache_store::value::{Entry, Key, Outcome};
 use smallvec::smallvec;
 use tokio::time::Instant;
 
-use crate::direct::replica_set::ReplicaSet;
+use crate::cache::replica_set::ReplicaSet;
 use crate::get::miss::{Coverage, Miss, PerKey};
 use crate::state::GroupState;
 

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
 use parking_lot::Mutex;
 
+use crate::cache::stale::FoundEntry;
 use crate::get::miss::FLIGHT_BYTES;
-use crate::get::stale::FoundEntry;
 
 /// The limit on waiting refreshes, and likewise on audits. Beyond it, a later read of the entry tries again.
 const MAX_WAITING: usize = 16_384;

@@ -37,7 +37,7 @@ async fn receiver() -> Puller {
     let cache = LocalCache::new(
         settings,
         loader,
-        crate::get::getters::Getters::new(None),
+        crate::cache::getters::Getters::new(None),
         Arc::new(NoPeers),
         Leases::standalone(),
         Scale::FULL,

@@ -20,7 +20,7 @@ use smallvec::{SmallVec, smallvec};
 use tokio::time::Instant;
 
 use crate::cache::LocalCache;
-use crate::direct::replica_set::{ReplicaSet, Replication};
+use crate::cache::replica_set::{ReplicaSet, Replication};
 use crate::invalidation::purge::purge_as_replica;
 use crate::invalidation::remove::clients::PendingClients;
 use crate::invalidation::remove::scope::Scope;

@@ -16,9 +16,9 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::audit::fingerprint::Fingerprint;
+use crate::cache::fingerprint::Fingerprint;
+use crate::cache::tombstones::Tombstones;
 use crate::generation::Generation;
-use crate::invalidation::tombstones::Tombstones;
 
 /// The memory for suspects at full scale: about 4,000 with short keys and no tags.
 const MAX_SUSPECT_BYTES: usize = 1 << 20;

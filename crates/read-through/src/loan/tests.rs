@@ -17,7 +17,7 @@ use tokio::time::advance;
 use self::Step::*;
 use super::*;
 use crate::cache::Asked;
-use crate::get::getters::Getters;
+use crate::cache::getters::Getters;
 use crate::invalidation::purge::{purge, store};
 use crate::lending::lender::Lender;
 use crate::state::CacheKind;

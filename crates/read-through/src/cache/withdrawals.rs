@@ -7,7 +7,7 @@ use groupcache_cluster::leases::Leases;
 use groupcache_store::scale::Scale;
 use tokio::time::Instant;
 
-use crate::direct::marks::Marks;
+use crate::cache::marks::Marks;
 
 /// For each slot, until when copies of a withdrawn value may exist.
 pub(crate) struct Withdrawals(Marks);

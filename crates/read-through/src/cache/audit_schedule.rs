@@ -10,8 +10,8 @@ use groupcache_store::timestamp::Timestamp;
 use groupcache_store::value::{Entry, Key};
 use tokio::time::Instant;
 
-use crate::audit::suspects::Suspects;
-use crate::get::stale::FoundEntry;
+use crate::cache::stale::FoundEntry;
+use crate::cache::suspects::Suspects;
 use crate::owners::is_mine;
 use crate::state::GroupState;
 

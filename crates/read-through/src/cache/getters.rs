@@ -4,7 +4,7 @@ use groupcache_cluster::caller::{self, CallerLoader};
 use groupcache_cluster::loader::SourceError;
 use groupcache_store::value::Key;
 
-use crate::get::flight_outcome::FlightOutcome;
+use crate::cache::flight_outcome::FlightOutcome;
 
 /// The getters that callers offer at this node. A group with any other loader has none, and needs none.
 #[derive(Clone)]

@@ -3,7 +3,7 @@
 use ahash::RandomState;
 use groupcache_store::metadata::Item;
 
-use crate::audit::fingerprint::json::hash_tree;
+use crate::cache::fingerprint::json::hash_tree;
 
 mod json;
 
