@@ -5,13 +5,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use groupcache_group::group::{GetError, Group};
+use groupcache_cluster::answer::GetError;
+use groupcache_group::group::Group;
 use groupcache_group::groups::Groups;
-use groupcache_group::value::Entry;
 use groupcache_member::cluster::MAX_KEYS;
 use groupcache_member::configuration::is_group_name;
 use groupcache_memory::refusals::Reason;
 use groupcache_proto::cache as wire;
+use groupcache_store::value::Entry;
 use tokio::time::Instant;
 use tokio::time::error::Elapsed;
 

@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
-use groupcache_group::view::{Place, View};
+use groupcache_cluster::view::{Place, View};
 use groupcache_member::metrics::PeerMetrics;
 use groupcache_settings::go_peers::{self as settings, Library};
 use parking_lot::Mutex;

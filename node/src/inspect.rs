@@ -6,11 +6,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_cluster::explanation::{HotKey, MissedRemove};
+use groupcache_cluster::stats::Stats;
 use groupcache_group::direct::DirectWrites;
-use groupcache_group::explanation::{HotKey, MissedRemove};
 use groupcache_group::group::Group;
-use groupcache_group::stats::Stats;
-use groupcache_group::value::Key;
 use groupcache_member::cluster::control::Control;
 use groupcache_member::program::Program;
 use groupcache_process::process_metrics::resident_bytes;
@@ -18,6 +17,7 @@ use groupcache_process::readiness::Readiness;
 use groupcache_proto::cluster::{FeedState, LoaderReach, LoaderState};
 use groupcache_proto::inspect as wire;
 use groupcache_ring::Member;
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::calls::Calls;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::Router;
 use futures::future::join_all;
-use groupcache_group::clock::Clock;
+use groupcache_cluster::clock::Clock;
 use groupcache_group::groups::Groups;
 use groupcache_member::clock::boot_time;
 use groupcache_member::cluster::control::Control;
@@ -96,7 +96,7 @@ impl Node {
         log: Option<LogFilter>,
         clock: Clock,
     ) -> anyhow::Result<Node> {
-        groupcache_group::pack_medium_entries();
+        groupcache_store::cache::pack_medium_entries();
         let data = bind(config.data_address, "data").await?;
         let admin = bind(config.admin_address, "admin").await?;
         let redis = match config.redis_address {

@@ -1,8 +1,8 @@
 //! The headers that tell a client over HTTP or gRPC which node to ask for a key next time.
 
-use groupcache_group::group::{Answer, Source};
+use groupcache_cluster::answer::{Answer, Source};
+use groupcache_cluster::view::Place;
 use groupcache_group::groups::Groups;
-use groupcache_group::view::Place;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 /// The name of the node that owns the key.

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use groupcache_cluster::clock::Clock;
 use groupcache_cluster::loading::Loading;
-use groupcache_group::clock::Clock;
-use groupcache_group::peer::Peers;
-use groupcache_group::view::View;
+use groupcache_cluster::peer::Peers;
+use groupcache_cluster::view::View;
 use groupcache_member::configuration::{AccessPolicy, Token, ValidConfiguration};
 use groupcache_member::memory::{Memory, MemoryAccount};
 use groupcache_member::peers::PeerClient;

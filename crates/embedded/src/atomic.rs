@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use groupcache_group::group::Expiry;
-use groupcache_group::operation::{Action, Condition, ETag, Operation};
+use groupcache_cluster::operation::{Action, Condition, ETag, Expiry, Operation};
 use groupcache_key_value::results::{Applied, Former, Returning};
 
 use crate::error::{Error, UpdateError};

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use groupcache_group::group::{Mode, Settings};
+use groupcache_cluster::peer::NoPeers;
+use groupcache_cluster::settings::{Mode, Settings};
+use groupcache_cluster::view::View;
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::Leases;
-use groupcache_group::peer::NoPeers;
-use groupcache_group::view::View;
 use groupcache_member::config::Config;
 use groupcache_member::join::Join;
 use groupcache_member::member::Member;

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use groupcache_cluster::loading::Loading;
-use groupcache_group::group::{Eviction, Settings};
-use groupcache_group::loader::{
+use groupcache_cluster::loader::{
     KeyResults, LoadError, LoadManyRequest, LoadRequest, LoadResult, Loaded, Loader, LoaderStatus,
     SourceAnswer, SourceError, all_at_once,
 };
-use groupcache_group::metadata::Metadata;
-use groupcache_group::value::Key;
+use groupcache_cluster::loading::Loading;
+use groupcache_cluster::settings::{Eviction, Settings};
+use groupcache_store::metadata::Metadata;
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::format::{Format, Json};

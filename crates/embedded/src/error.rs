@@ -1,10 +1,12 @@
 //! Error types.
 
-use groupcache_group::group::{self, GetError, GetFailure, RemoveError, SetError};
-use groupcache_group::operation::AddError;
-use groupcache_group::selector::RemoveMatchingError;
-use groupcache_group::tags::TagError;
-use groupcache_group::value::KeyError;
+use groupcache_cluster::answer::{GetError, GetFailure};
+use groupcache_cluster::failure::{RemoveError, SetError};
+use groupcache_cluster::operation::AddError;
+use groupcache_cluster::selector::RemoveMatchingError;
+use groupcache_key_value::results;
+use groupcache_store::tags::TagError;
+use groupcache_store::value::KeyError;
 use thiserror::Error;
 
 /// An error from the embedded cache.
@@ -93,14 +95,14 @@ pub enum UpdateError {
     Refused(#[from] Error),
 }
 
-impl From<group::UpdateError> for UpdateError {
-    fn from(error: group::UpdateError) -> Self {
+impl From<results::UpdateError> for UpdateError {
+    fn from(error: results::UpdateError) -> Self {
         match error {
-            group::UpdateError::HasLoader(_) => UpdateError::HasLoader(error.to_string()),
-            group::UpdateError::Set(SetError::Remove(error @ RemoveError::Partial(_))) => {
+            results::UpdateError::HasLoader(_) => UpdateError::HasLoader(error.to_string()),
+            results::UpdateError::Set(SetError::Remove(error @ RemoveError::Partial(_))) => {
                 UpdateError::Unclear(error)
             }
-            group::UpdateError::Set(error) => UpdateError::Refused(error.into()),
+            results::UpdateError::Set(error) => UpdateError::Refused(error.into()),
         }
     }
 }

@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use groupcache_cluster::answer::{Answer, GetError, GetFailure, Origin};
+use groupcache_cluster::named::GroupRef;
 use groupcache_cluster::new_value::NewValue;
-use groupcache_group::group::{Answer, GetError, GetFailure, Origin};
-use groupcache_group::metadata::Metadata;
-use groupcache_group::named::GroupRef;
-use groupcache_group::operation::ETag;
-use groupcache_group::selector::{RemoveMatchingError, Selector};
-use groupcache_group::stats::{Sizes, Stats};
-use groupcache_group::value::{Key, Outcome};
+use groupcache_cluster::operation::ETag;
+use groupcache_cluster::selector::{RemoveMatchingError, Selector};
+use groupcache_cluster::stats::{Sizes, Stats};
 use groupcache_member::cluster::MAX_KEYS;
+use groupcache_store::metadata::Metadata;
+use groupcache_store::value::{Key, Outcome};
 use serde::de::Error as _;
 use tokio::time::{Instant, timeout_at};
 

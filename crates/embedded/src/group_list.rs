@@ -4,9 +4,9 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use groupcache_cluster::loading::Loading;
-use groupcache_group::group::Settings;
+use groupcache_cluster::settings::Settings;
+use groupcache_cluster::view::View;
 use groupcache_group::groups::Groups;
-use groupcache_group::view::View;
 use groupcache_member::configuration::ValidConfiguration;
 use groupcache_member::program::{self, Program};
 use parking_lot::Mutex;
@@ -50,8 +50,8 @@ impl Program for GroupList {
 
     /// Lets unit tests advance the time of leases.
     #[cfg(test)]
-    fn clock(&self) -> groupcache_group::clock::Clock {
-        groupcache_group::clock::Clock::runtime()
+    fn clock(&self) -> groupcache_cluster::clock::Clock {
+        groupcache_cluster::clock::Clock::runtime()
     }
 
     fn install(&self, _: program::Groups, running: &Groups) {

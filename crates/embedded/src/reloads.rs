@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use groupcache_group::group::{GetError, Group};
-use groupcache_group::loader::{LoadRequest, Loader};
-use groupcache_group::metadata::Metadata;
-use groupcache_group::value::{Key, Outcome};
+use groupcache_cluster::answer::GetError;
+use groupcache_cluster::loader::{LoadRequest, Loader};
+use groupcache_group::group::Group;
+use groupcache_store::metadata::Metadata;
+use groupcache_store::value::{Key, Outcome};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};

@@ -3,6 +3,8 @@
 use std::slice;
 use std::time::Duration;
 
+use groupcache_cluster::answer::{GetError, GetFailure, Origin};
+use groupcache_cluster::budget::ValueBudget;
 use groupcache_cluster::loader::SourceError;
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::peer::{
@@ -10,12 +12,13 @@ use groupcache_cluster::peer::{
     FetchRequest, KeyValueAnswer, KeyValueRequest, PeekManyRequest, PeekRequest, PeerError, Process, Reply,
     Request, StoreRequest,
 };
+use groupcache_cluster::settings::Settings;
 use groupcache_cluster::view::Place;
 use groupcache_store::metadata::Item;
 use groupcache_store::value::{Key, Outcome};
 use tokio::time::{Instant, timeout_at};
 
-use crate::group::{GetError, GetFailure, Group, Origin, Settings, ValueBudget};
+use crate::group::Group;
 use crate::groups::Groups;
 use crate::invalidation::answer_purge;
 use groupcache_cluster::answer;

@@ -3,8 +3,10 @@
 use std::borrow::Borrow;
 use std::sync::Arc;
 
+use groupcache_cluster::budget::ValueBudget;
 use groupcache_cluster::caller::CallerLoader;
 use groupcache_cluster::explanation::{Explanation, FailedRemove, HotKey};
+use groupcache_cluster::failure::{RemoveError, SetError};
 use groupcache_cluster::leases::{Entries, Leases};
 use groupcache_cluster::loader::{LoadError, Loader};
 use groupcache_cluster::loading::Loading;
@@ -16,7 +18,7 @@ use groupcache_cluster::selector::{RemoveMatchingError, Selector};
 use groupcache_cluster::stats::{Sizes, Stats};
 use groupcache_cluster::view::View;
 use groupcache_cluster::write_deadlines::WriteDeadlines;
-use groupcache_key_value::results::Removed;
+use groupcache_key_value::results::{Removed, UpdateError};
 use groupcache_key_value::{Engine, LeaseEnd};
 use groupcache_memory::account::MemoryAccount;
 use groupcache_read_through::ReadThrough;
@@ -25,13 +27,8 @@ use groupcache_store::scale::Scale;
 use groupcache_store::value::{Entry, IntoKey, Key};
 use tokio::time::Instant;
 
-pub use groupcache_cluster::answer::{Answer, GetError, GetFailure, Origin, Source};
-pub use groupcache_cluster::budget::ValueBudget;
-pub use groupcache_cluster::failure::{NodeFailure, RemoveError, SetError};
-pub use groupcache_cluster::operation::{Expiry, Update};
-pub use groupcache_cluster::replica::FillLock;
-pub use groupcache_cluster::settings::{AbandonedLoads, Eviction, Mode, NearCache, QuorumLoss, Settings};
-pub use groupcache_key_value::results::{FillError, GetOrLock, UpdateError};
+pub use groupcache_cluster::answer::{Answer, GetError, GetFailure, Origin};
+pub use groupcache_cluster::settings::{QuorumLoss, Settings};
 
 /// A cache group on one node. It has the calls of both kinds; [`Group::read_through`] and [`Group::key_value`] lead to
 /// the others. Its kind never changes.

@@ -8,12 +8,14 @@ use std::time::Duration;
 
 use ahash::RandomState;
 use arc_swap::ArcSwap;
+use groupcache_cluster::answer::{Answer, Origin};
 use groupcache_cluster::direct::is_small_cluster;
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::loading::Loading;
 use groupcache_cluster::named::GroupRef;
 use groupcache_cluster::peer::{HeartbeatOutcome, HeartbeatReply, HeartbeatRequest, Peers, Process};
 use groupcache_cluster::purges::{Purge, PurgeNotifier};
+use groupcache_cluster::settings::Settings;
 use groupcache_cluster::view::View;
 use groupcache_cluster::watch;
 use groupcache_key_value::LeaseEnd;
@@ -27,7 +29,7 @@ use tokio::sync::broadcast::Receiver;
 use tokio::time::Instant;
 
 use crate::direct::{DirectWrites, Restrictor, Tracked};
-use crate::group::{Answer, Group, Origin, Settings};
+use crate::group::Group;
 use crate::pool::Pool;
 use crate::roles::Roles;
 

@@ -57,11 +57,5 @@ pub mod memory;
 pub mod pool;
 pub mod roles;
 
-pub use groupcache_cluster::concurrent;
-pub use groupcache_cluster::{
-    caller, clock, explanation, loader, named, operation, peer, prediction, purges, replica, selector,
-    simulation, stats, trace, view,
-};
-pub use groupcache_store::cache::pack_medium_entries;
-pub use groupcache_store::scale::Scale;
-pub use groupcache_store::{metadata, tags, value};
+pub use groupcache_cluster::loader;
+pub use groupcache_store::value;

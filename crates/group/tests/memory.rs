@@ -9,21 +9,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use groupcache_cluster::answer::Origin;
+use groupcache_cluster::budget::ValueBudget;
+use groupcache_cluster::loader::{FnLoader, LoadRequest, Loaded, Loader};
 use groupcache_cluster::loading::Loading;
-use groupcache_group::group::{Group, Origin, Settings, ValueBudget};
+use groupcache_cluster::peer::NoPeers;
+use groupcache_cluster::selector::Selector;
+use groupcache_cluster::settings::Settings;
+use groupcache_cluster::view::View;
+use groupcache_group::group::Group;
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::Leases;
-use groupcache_group::loader::{FnLoader, LoadRequest, Loaded, Loader};
 use groupcache_group::memory;
-use groupcache_group::peer::NoPeers;
-use groupcache_group::selector::Selector;
-use groupcache_group::value::Key;
-use groupcache_group::view::View;
 use groupcache_memory::account::MemoryAccount;
 use groupcache_memory::budget::{GroupId, Reservation};
 use groupcache_memory::table_budget::Table;
 use groupcache_memory::working_memory::Purpose;
 use groupcache_store::cache::Dictionary;
+use groupcache_store::value::Key;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tokio::runtime::{Builder, Runtime};
@@ -107,7 +110,7 @@ struct Node {
 impl Node {
     /// The groups share the memory equally.
     fn start(count: u64) -> Self {
-        groupcache_group::pack_medium_entries();
+        groupcache_store::cache::pack_medium_entries();
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
         let is_hanging = Arc::<AtomicBool>::default();
         let mut groups = None;

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use groupcache_group::group::Settings;
-use groupcache_group::peer::PeerError;
-use groupcache_group::view::View;
+use groupcache_cluster::peer::PeerError;
+use groupcache_cluster::settings::Settings;
+use groupcache_cluster::view::View;
 use groupcache_process::readiness::Condition;
 use groupcache_ring::hash::xxh64;
 use parking_lot::Mutex;

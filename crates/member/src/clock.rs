@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use groupcache_group::clock::Clock;
+use groupcache_cluster::clock::Clock;
 use rustix::time::{ClockId, clock_gettime};
 use tokio::time::Instant;
 

@@ -6,11 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{Stream, stream};
-use groupcache_group::group::{Group, Origin, ValueBudget};
+use groupcache_cluster::answer::Origin;
+use groupcache_cluster::budget::ValueBudget;
+use groupcache_cluster::named::GroupName;
+use groupcache_cluster::peer::{self, Answer, Ask, Call, FetchOutcome, PeerError, Process, Reply};
+use groupcache_cluster::trace::{Headers, Span};
+use groupcache_group::group::Group;
 use groupcache_group::groups::Groups;
-use groupcache_group::named::GroupName;
-use groupcache_group::peer::{self, Answer, Ask, Call, FetchOutcome, PeerError, Process, Reply};
-use groupcache_group::trace::{Headers, Span};
 use groupcache_proto::cluster::cluster_service_server::ClusterService;
 use groupcache_proto::cluster::{self as wire, fetch_response};
 use groupcache_proto::convert;

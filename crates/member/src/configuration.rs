@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_cluster::settings::Settings;
 use groupcache_control::configuration;
-use groupcache_group::group::Settings;
 use groupcache_group::pool::PoolSettings;
 use groupcache_proto::cluster;
 use groupcache_ring::SharedRing;

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_cluster::view::View;
 use groupcache_group::groups::Groups;
-use groupcache_group::view::View;
 use groupcache_process::readiness::Condition;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -58,9 +58,9 @@ fn is_starting_voter(groups: &Groups) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use groupcache_group::clock::Clock;
+    use groupcache_cluster::clock::Clock;
+    use groupcache_cluster::peer::NoPeers;
     use groupcache_group::leases::Leases;
-    use groupcache_group::peer::NoPeers;
     use groupcache_process::readiness::Readiness;
     use tokio::task::JoinHandle;
     use tokio::time::timeout;

@@ -3,12 +3,13 @@
 use std::fmt;
 use std::sync::Arc;
 
-use groupcache_group::group::{Eviction, Group};
+use groupcache_cluster::prediction::MEMORY_FACTORS;
+use groupcache_cluster::settings::Eviction;
+use groupcache_cluster::stats;
+use groupcache_group::group::Group;
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::suspension::SuspensionEnd;
 use groupcache_group::memory;
-use groupcache_group::prediction::MEMORY_FACTORS;
-use groupcache_group::stats;
 use groupcache_key_value::health::Health;
 use groupcache_process::metrics::Metric;
 use groupcache_ring::State;

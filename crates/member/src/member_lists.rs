@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, join_all};
+use groupcache_cluster::view::View;
 use groupcache_group::leases::Leases;
-use groupcache_group::view::View;
 use groupcache_proto::cluster::{ListReport, ListedVoter, MemberList};
 use groupcache_ring::Member;
 use parking_lot::Mutex;

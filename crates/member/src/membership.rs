@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use groupcache_group::view::View;
+use groupcache_cluster::view::View;
 use groupcache_process::log_limiter::LogLimiter;
 use groupcache_proto::cluster::{self, SignedSnapshot};
 use groupcache_proto::convert;

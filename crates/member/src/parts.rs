@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use groupcache_cluster::settings::{NearCache, Settings};
 use groupcache_group::direct::DirectTiming;
-use groupcache_group::group::{NearCache, Settings};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::Leases;
 use groupcache_tls::reloader::Reloader;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use groupcache_group::view::View;
+use groupcache_cluster::view::View;
 use groupcache_process::readiness::Condition;
 use groupcache_proto::cluster::{ApplyRequest, Connectivity};
 use groupcache_ring::{Member, State};

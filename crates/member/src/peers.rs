@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use groupcache_group::caller::{TokenError, TokenRequest};
-use groupcache_group::clock::Clock;
-use groupcache_group::handoff::{Page, PageRequest};
-use groupcache_group::peer::{
+use groupcache_cluster::caller::{TokenError, TokenRequest};
+use groupcache_cluster::clock::Clock;
+use groupcache_cluster::peer::{
     Answer, Call, FetchOutcome, KeyValueAnswer, PeerError, Peers, RelayRequest, Reply, Request,
 };
-use groupcache_group::trace::{self, Headers, KeyValue, Span, SpanKind};
+use groupcache_cluster::trace::{self, Headers, KeyValue, Span, SpanKind};
+use groupcache_group::handoff::{Page, PageRequest};
 use groupcache_memory::account::MemoryAccount;
 use groupcache_ports::dialing::Dialer;
 use groupcache_proto::cluster::{self as wire, SignedSnapshot};

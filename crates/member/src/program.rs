@@ -3,11 +3,11 @@
 use std::fmt;
 use std::sync::Arc;
 
+use groupcache_cluster::clock::Clock;
 use groupcache_cluster::loading::Loading;
-use groupcache_group::clock::Clock;
-use groupcache_group::group::Settings;
-use groupcache_group::peer::Peers;
-use groupcache_group::view::View;
+use groupcache_cluster::peer::Peers;
+use groupcache_cluster::settings::Settings;
+use groupcache_cluster::view::View;
 use groupcache_proto::cluster::{FeedState, LoaderState};
 
 use crate::clock::boot_time;

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use groupcache_group::group::{Eviction, Group};
+use groupcache_cluster::settings::Eviction;
+use groupcache_group::group::Group;
 use groupcache_group::groups::Groups;
 use groupcache_key_value::health::{Health, Redundancy};
 use groupcache_proto::inspect as wire;

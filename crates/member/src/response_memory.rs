@@ -1,7 +1,7 @@
 //! Charges the values that groups return to a port's memory for responses.
 
-use groupcache_group::group::ValueBudget;
-use groupcache_group::peer::{Answer, FetchOutcome, Reply};
+use groupcache_cluster::budget::ValueBudget;
+use groupcache_cluster::peer::{Answer, FetchOutcome, Reply};
 use groupcache_ports::outgoing::buffered::BufferReservation;
 
 /// A reservation as the budget for the values of one call.

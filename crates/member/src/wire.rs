@@ -8,16 +8,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::caller::WantedKey;
-use groupcache_group::metadata::Item;
-use groupcache_group::named::GroupRef;
-use groupcache_group::peer::{Ask, PeerError, Reply, Request};
-use groupcache_group::value::{Entry, Outcome};
+use groupcache_cluster::caller::WantedKey;
+use groupcache_cluster::named::GroupRef;
+use groupcache_cluster::peer::{Ask, PeerError, Reply, Request};
 use groupcache_process::causes::causes;
 use groupcache_proto::cluster as wire;
 use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
 use groupcache_proto::cluster::exchange_request::Call as StreamCall;
 use groupcache_proto::cluster::exchange_response::Answer as StreamAnswer;
+use groupcache_store::metadata::Item;
+use groupcache_store::value::{Entry, Outcome};
 use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};

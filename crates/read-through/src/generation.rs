@@ -30,6 +30,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use groupcache_cluster::expiry::after;
 use groupcache_memory::table_budget::{Table, TableBudget, TableCharge};
 use groupcache_store::scale::Scale;
 use groupcache_store::timestamp::Timestamp;
@@ -38,7 +39,6 @@ use tokio::time::Instant;
 
 use crate::cache::tombstones::Checkpoint;
 use crate::sync::{Mutex, shards};
-use groupcache_cluster::expiry::after;
 use groupcache_cluster::rules;
 
 /// Locks of one group at full scale: enough that writers on 64 cores rarely wait for each other. They take 128 KiB.

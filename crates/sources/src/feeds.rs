@@ -18,10 +18,11 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use arc_swap::ArcSwap;
-use groupcache_group::group::{Group, Settings};
+use groupcache_cluster::loader::Loader;
+use groupcache_cluster::settings::Settings;
+use groupcache_cluster::view::View;
+use groupcache_group::group::Group;
 use groupcache_group::groups::Groups;
-use groupcache_group::loader::Loader;
-use groupcache_group::view::View;
 use groupcache_member::configuration::{Database, LoaderKind, LoaderSettings};
 use groupcache_member::membership::FIXED_CLUSTER_UID;
 use groupcache_postgres::database::Database as Pool;

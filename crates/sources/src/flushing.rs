@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_cluster::peer::PurgeTarget;
 use groupcache_group::group::Group;
-use groupcache_group::peer::PurgeTarget;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use groupcache_group::group::Settings;
+use groupcache_cluster::settings::Settings;
 use groupcache_group::groups::Groups;
 use groupcache_member::configuration::{LoaderKind, LoaderSettings};
 use groupcache_settings::loader::Sharing;

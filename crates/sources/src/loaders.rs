@@ -18,13 +18,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_cluster::caller::CallerLoader;
 use groupcache_cluster::loading::Loading;
-use groupcache_group::caller::CallerLoader;
-use groupcache_group::value::Key;
 use groupcache_member::configuration::{LoaderKind, LoaderSettings};
 use groupcache_postgres::query::Query;
 use groupcache_proto::cluster::{LoaderReach, LoaderState};
 use groupcache_proto::inspect::LastRequest;
+use groupcache_store::value::Key;
 use parking_lot::Mutex;
 
 use crate::loaders::budget::LoadMemory;

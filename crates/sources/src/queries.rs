@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use groupcache_group::group::{Group, Settings};
+use groupcache_cluster::settings::Settings;
+use groupcache_group::group::Group;
 use groupcache_group::groups::Groups;
 use groupcache_member::configuration::{Database, LoaderKind, LoaderSettings};
 use groupcache_postgres::database::Database as Connections;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use groupcache_group::simulation::random_state;
+use groupcache_cluster::simulation::random_state;
 use groupcache_proto::cache::NodeTime;
 use tokio::time::Instant;
 

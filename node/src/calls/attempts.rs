@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use groupcache_cluster::answer::GetError;
 use groupcache_cluster::new_value::NewValue;
 use groupcache_cluster::rules::version_of_late_purge;
-use groupcache_group::group::GetError;
-use groupcache_group::simulation::{Rule, is_off};
+use groupcache_cluster::simulation::{Rule, is_off};
 use groupcache_proto::cache::{self as wire, AttemptOutcome};
 use tokio::time::Instant;
 

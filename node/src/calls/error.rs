@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use groupcache_group::caller::TokenError;
-use groupcache_group::group::{
-    FillError, GetError, GetFailure, NodeFailure, RemoveError, SetError, UpdateError,
-};
-use groupcache_group::loader::SourceStatus;
-use groupcache_group::operation::AddError;
-use groupcache_group::selector::RemoveMatchingError;
-use groupcache_group::tags::TagError;
-use groupcache_group::value::KeyError;
+use groupcache_cluster::answer::{GetError, GetFailure};
+use groupcache_cluster::caller::TokenError;
+use groupcache_cluster::failure::{NodeFailure, RemoveError, SetError};
+use groupcache_cluster::loader::SourceStatus;
+use groupcache_cluster::operation::AddError;
+use groupcache_cluster::selector::RemoveMatchingError;
+use groupcache_key_value::results::{FillError, UpdateError};
 use groupcache_member::configuration::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use groupcache_ports::deadlines::Refusal;
 use groupcache_ports::outgoing::PermitError;
+use groupcache_store::tags::TagError;
+use groupcache_store::value::KeyError;
 use thiserror::Error;
 
 use crate::access::Denied;

@@ -1,7 +1,7 @@
 //! Validates what an application's getter has returned, over any protocol.
 
-use groupcache_group::caller::NO_GETTER;
-use groupcache_group::loader::{LoadError, Loaded, SourceAnswer};
+use groupcache_cluster::caller::NO_GETTER;
+use groupcache_cluster::loader::{LoadError, Loaded, SourceAnswer};
 use groupcache_member::configuration::MAX_VALUE_BYTES;
 use groupcache_proto::cache::GetterFailure;
 use tonic::Code;

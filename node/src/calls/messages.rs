@@ -1,6 +1,6 @@
 //! The gRPC reads that arrive both as calls of their own and on a stream.
 
-use groupcache_group::group::GetOrLock;
+use groupcache_key_value::results::GetOrLock;
 use groupcache_member::wire::millis;
 use groupcache_ports::deadlines::Timing;
 use groupcache_ports::outgoing::{SendPermit, UnsentResponses};

@@ -1,6 +1,6 @@
 //! The metadata of a Set.
 
-use groupcache_group::metadata::Metadata;
+use groupcache_store::metadata::Metadata;
 
 use crate::calls::CallError;
 

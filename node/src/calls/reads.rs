@@ -16,16 +16,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::group::{Answer, GetOrLock, Group, Origin, Source};
-use groupcache_group::value::Key;
+use groupcache_cluster::answer::{Answer, Origin, Source};
+use groupcache_group::group::Group;
 use groupcache_key_value::Engine;
-use groupcache_key_value::results::Summary;
+use groupcache_key_value::results::{GetOrLock, Summary};
 use groupcache_member::response_memory::ReservedBudget;
 use groupcache_memory::refusals::Reason;
 use groupcache_ports::client_queue;
 use groupcache_ports::deadlines::Timing;
 use groupcache_ports::outgoing::buffered::{BufferReservation, Refetch, reserve_for, wait_for_buffer};
 use groupcache_ports::outgoing::{SendPermit, UnsentResponses};
+use groupcache_store::value::Key;
 use tokio::time::{Instant, timeout_at};
 
 use crate::access::Caller;
@@ -490,12 +491,12 @@ impl<'a> Reader<'a> {
 mod tests {
     use std::pin::pin;
 
+    use groupcache_cluster::peer::NoPeers;
     use groupcache_group::groups::Groups;
     use groupcache_group::leases::Leases;
-    use groupcache_group::peer::NoPeers;
-    use groupcache_group::value::{Entry, Outcome};
     use groupcache_member::configuration::AccessPolicy;
     use groupcache_ports::outgoing::Outgoing;
+    use groupcache_store::value::{Entry, Outcome};
 
     use super::*;
     use crate::access::metrics::AccessMetrics;

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::caller::TokenError;
-use groupcache_group::group::{Answer, FillError, GetError, GetFailure, Source};
-use groupcache_group::loader::LoadError;
-use groupcache_group::value::Outcome;
+use groupcache_cluster::answer::{Answer, GetError, GetFailure, Source};
+use groupcache_cluster::caller::TokenError;
+use groupcache_cluster::loader::LoadError;
+use groupcache_key_value::results::FillError;
 use groupcache_member::wire::millis;
 use groupcache_proto::cache::{self, get_response, key_result};
 use groupcache_proto::reason::{BUSY, DOMAIN, GROUP_FULL, Reason};
+use groupcache_store::value::Outcome;
 use http::StatusCode;
 use prost::Message;
 use tokio::time::Instant;
@@ -222,7 +223,7 @@ pub fn truncate(text: &str, max_bytes: usize) -> String {
     format!("{}{MORE}", &text[..text.floor_char_boundary(remaining)])
 }
 
-fn partial_detail(failures: &[groupcache_group::group::NodeFailure]) -> cache::PartialDetail {
+fn partial_detail(failures: &[groupcache_cluster::failure::NodeFailure]) -> cache::PartialDetail {
     // First the names of all nodes; their reasons share the rest of the space.
     let names: usize = failures.iter().map(|f| f.node.len() + FRAMING_BYTES).sum();
     let reason_bytes = MAX_NODES_BYTES.saturating_sub(names) / failures.len().max(1);
@@ -243,7 +244,7 @@ fn partial_detail(failures: &[groupcache_group::group::NodeFailure]) -> cache::P
 fn partial_status(
     codes: &ErrorCodes,
     error: &CallError,
-    failures: &[groupcache_group::group::NodeFailure],
+    failures: &[groupcache_cluster::failure::NodeFailure],
 ) -> Status {
     let nodes = partial_detail(failures).encode_to_vec();
     let info = tonic_types::pb::ErrorInfo {

@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 use axum::body::Body;
 use bytes::{Buf, Bytes};
 use futures::future::BoxFuture;
-use groupcache_group::group::Answer;
+use groupcache_cluster::answer::Answer;
 use groupcache_ports::client_queue::Flooding;
 use groupcache_ports::connection::Connection;
 use groupcache_ports::deadlines::{self, GRPC_TIMEOUT, Timing, is_grpc};

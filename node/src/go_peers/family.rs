@@ -1,11 +1,11 @@
 //! Serves the gRPC call that the groupcache libraries share, `groupcachepb.GroupCache/Get`, like a Get of an
 //! application.
 
-use groupcache_group::value::Outcome;
 use groupcache_ports::connection::Connection;
 use groupcache_ports::deadlines::Timing;
 use groupcache_ports::outgoing::response_with;
 use groupcache_proto::family::{self as wire, group_cache_server::GroupCache};
+use groupcache_store::value::Outcome;
 use tonic::{Request, Response, Status};
 
 use crate::calls::Calls;

@@ -1,12 +1,12 @@
 //! Serves galaxycache processes that use this node as a peer. It answers over gRPC, as the owner of the key.
 
-use groupcache_group::value::{Entry, Outcome};
 use groupcache_ports::connection::Connection;
 use groupcache_ports::deadlines::Timing;
 use groupcache_ports::outgoing::response_with;
 use groupcache_proto::galaxy::galaxy_cache_server::GalaxyCache;
 use groupcache_proto::galaxy::{GetRequest, GetResponse, PeekRequest, PeekResponse};
 use groupcache_settings::go_peers::Library;
+use groupcache_store::value::{Entry, Outcome};
 use prost_types::Timestamp;
 use tonic::{Request, Response, Status};
 

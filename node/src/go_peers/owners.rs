@@ -7,18 +7,18 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream;
-use groupcache_group::caller::{TokenError, TokenRequest};
-use groupcache_group::clock::Clock;
-use groupcache_group::handoff::{Page, PageRequest};
-use groupcache_group::peer::{
+use groupcache_cluster::caller::{TokenError, TokenRequest};
+use groupcache_cluster::clock::Clock;
+use groupcache_cluster::peer::{
     Answer, Call, FetchManyRequest, FetchOutcome, FetchRequest, PeerError, Peers, PurgeOutcome, PurgeReport,
     PurgeTarget, RelayRequest, Reply, Request, StoreRequest,
 };
-use groupcache_group::value::{Key, Outcome};
+use groupcache_group::handoff::{Page, PageRequest};
 use groupcache_member::peers::{PeerClient, code};
 use groupcache_proto::family::SetRequest;
 use groupcache_ring::Member;
 use groupcache_settings::go_peers::Library;
+use groupcache_store::value::{Key, Outcome};
 use http::{Method, StatusCode};
 use prost::Message;
 use tokio::time::{Instant, timeout_at};

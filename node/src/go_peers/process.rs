@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::{Bytes, BytesMut};
-use groupcache_group::peer::PeerError;
-use groupcache_group::value::Key;
+use groupcache_cluster::peer::PeerError;
 use groupcache_member::configuration::MAX_VALUE_BYTES;
 use groupcache_member::metrics::PeerMetrics;
 use groupcache_member::peers::breaker::Breaker;
@@ -15,6 +14,7 @@ use groupcache_sources::loaders::AGENT;
 use groupcache_sources::loaders::dialer::Dialer;
 use groupcache_sources::loaders::pool::Pool;
 use groupcache_sources::loaders::resolver::Resolver;
+use groupcache_store::value::Key;
 use http::header::{DATE, USER_AGENT};
 use http::{HeaderValue, Method, Request, StatusCode, Uri};
 use http_body_util::{BodyExt, Full};

@@ -3,15 +3,15 @@
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use groupcache_group::group::{Answer, Source};
-use groupcache_group::loader::LoadError;
-use groupcache_group::peer::{FetchOutcome, PeerError};
-use groupcache_group::value::{Entry, Outcome};
+use groupcache_cluster::answer::{Answer, Source};
+use groupcache_cluster::loader::LoadError;
+use groupcache_cluster::peer::{FetchOutcome, PeerError};
 use groupcache_member::configuration::MAX_VALUE_BYTES;
 use groupcache_process::causes::one_line;
 use groupcache_proto::family::GetResponse;
 use groupcache_settings::go_peers::Library;
 use groupcache_sources::loaders::failure::UNKNOWN;
+use groupcache_store::value::{Entry, Outcome};
 use http::StatusCode;
 use prost::Message;
 use tokio::time::Instant;

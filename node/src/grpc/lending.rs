@@ -5,11 +5,12 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::group::{Answer, Group};
+use groupcache_cluster::answer::Answer;
+use groupcache_cluster::peer::{LeaseSecret, PurgeTarget, Resume};
+use groupcache_group::group::Group;
 use groupcache_group::lending::{self, Borrower, Copies, Invalidation, Notices, Renewal};
-use groupcache_group::peer::{LeaseSecret, PurgeTarget, Resume};
-use groupcache_group::value::Key;
 use groupcache_proto::cache as wire;
+use groupcache_store::value::Key;
 use parking_lot::Mutex;
 
 use crate::calls::CallError;

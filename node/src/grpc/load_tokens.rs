@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::caller::TokenAction;
-use groupcache_group::loader::{LoadError, Loaded, SourceAnswer};
-use groupcache_group::value::Outcome;
+use groupcache_cluster::caller::TokenAction;
+use groupcache_cluster::loader::{LoadError, Loaded, SourceAnswer};
 use groupcache_member::wire::millis;
 use groupcache_ports::connection::Connection;
 use groupcache_ports::deadlines::Timing;
 use groupcache_ports::outgoing::response_with;
 use groupcache_proto::cache::load_token_service_server::LoadTokenService;
 use groupcache_proto::cache::{self as wire, complete_load_request, get_or_load_response};
+use groupcache_store::value::Outcome;
 use tonic::{Request, Response, Status};
 
 use crate::calls::getter_results::{check_length, load_error, source_answer};

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::Stream;
-use groupcache_group::value::Outcome;
 use groupcache_ports::connection::Connection;
 use groupcache_ports::deadlines::Timing;
 use groupcache_ports::outgoing::{AttachedPermits, SendPermit, response_with};
 use groupcache_ports::serving::departure::Departure;
 use groupcache_proto::cache::{self as wire, cache_service_server::CacheService, fill_request};
+use groupcache_store::value::Outcome;
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::future::Either;
 use futures::{Stream, StreamExt, stream};
-use groupcache_group::concurrent::Concurrent;
+use groupcache_cluster::concurrent::Concurrent;
 use groupcache_memory::working_memory::{Charge, Purpose};
 use groupcache_ports::connection::Connection;
 use groupcache_ports::deadlines::Timing;

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::group::Expiry;
-use groupcache_group::operation::{Action, Condition, Operation};
+use groupcache_cluster::operation::{Action, Condition, Expiry, Operation};
 use groupcache_key_value::results::{Former, Returning};
 use groupcache_ports::outgoing::{SendPermit, UnsentResponses};
 use groupcache_proto::cache::{self as wire, update_request};

@@ -1,7 +1,7 @@
 //! Conditional requests (RFC 9110, 13): a write is applied only if the current value meets the conditions.
 
 use bytes::{BufMut, BytesMut};
-use groupcache_group::operation::{Condition, ETag};
+use groupcache_cluster::operation::{Condition, ETag};
 use http::header::{IF_MATCH, IF_NONE_MATCH};
 use http::{HeaderMap, HeaderName};
 

@@ -3,9 +3,9 @@
 use std::sync::LazyLock;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use groupcache_group::group::{Answer, Source};
-use groupcache_group::value::Outcome;
+use groupcache_cluster::answer::{Answer, Source};
 use groupcache_ports::http1_messages::Responses;
+use groupcache_store::value::Outcome;
 use http::header::{
     AGE, CACHE_CONTROL, CONTENT_RANGE, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, LAST_MODIFIED,
     X_CONTENT_TYPE_OPTIONS,

@@ -6,12 +6,12 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::metadata::Metadata;
-use groupcache_group::operation::Condition;
-use groupcache_group::tags::check_tag;
+use groupcache_cluster::operation::Condition;
 pub use groupcache_ports::deadlines::TIMEOUT_HEADER;
 use groupcache_ports::deadlines::{Timing, parse_number};
 use groupcache_sources::loaders::tag_headers;
+use groupcache_store::metadata::Metadata;
+use groupcache_store::tags::check_tag;
 use http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_RANGE, CONTENT_TYPE, IF_MATCH};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri};
 use percent_encoding::percent_decode_str;

@@ -1,7 +1,7 @@
 //! Selects what a GET returns of a value, by its conditions and its range (RFC 9110, 13.2.2 and 14).
 
 use bytes::{Bytes, BytesMut};
-use groupcache_group::metadata::Metadata;
+use groupcache_store::metadata::Metadata;
 use http::HeaderMap;
 use http::header::{IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, RANGE};
 use http_range::{HttpRange, HttpRangeParseError};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
-use groupcache_group::group::GetError;
+use groupcache_cluster::answer::GetError;
 use http::header::EXPECT;
 use http::request::Parts;
 use http_body::Body as _;

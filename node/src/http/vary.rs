@@ -1,6 +1,6 @@
 //! Refuses a GET with a header for which the source might have given another answer, because the source never sees it.
 
-use groupcache_group::group::Answer;
+use groupcache_cluster::answer::Answer;
 use groupcache_sources::loaders::vary::depends_on;
 use http::HeaderMap;
 

@@ -4,7 +4,6 @@ mod keys;
 
 use axum::Router;
 use axum::middleware::from_fn_with_state;
-use groupcache_group::value::Key;
 use groupcache_member::replicas;
 use groupcache_proto::inspect as wire;
 use groupcache_proto::inspect::inspect_service_server::{InspectService, InspectServiceServer, SERVICE_NAME};
@@ -13,6 +12,7 @@ use groupcache_proto::inspect::replication_service_server::{
     self, ReplicationService, ReplicationServiceServer,
 };
 use groupcache_proto::inspect::sizing_service_server::{self, SizingService, SizingServiceServer};
+use groupcache_store::value::Key;
 use tonic::{Request, Response, Status};
 
 use crate::calls::responses::status;

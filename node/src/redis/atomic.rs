@@ -6,10 +6,11 @@
 
 use std::sync::Arc;
 
-use groupcache_group::group::{GetError, Update};
-use groupcache_group::value::Entry;
+use groupcache_cluster::answer::GetError;
+use groupcache_cluster::operation::Update;
 use groupcache_key_value::program::{Decided, Program};
 use groupcache_memory::working_memory::{Purpose, WorkingMemory};
+use groupcache_store::value::Entry;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 

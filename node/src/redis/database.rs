@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use groupcache_group::group::{GetError, Group};
+use groupcache_cluster::answer::GetError;
+use groupcache_group::group::Group;
 use groupcache_group::groups::Groups;
 use groupcache_settings::redis_port::RedisPort;
 

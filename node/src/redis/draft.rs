@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
-use groupcache_group::group::{Answer, Expiry, Settings, Source, Update};
-use groupcache_group::value::{Entry, Outcome};
+use groupcache_cluster::answer::{Answer, Source};
+use groupcache_cluster::operation::{Expiry, Update};
+use groupcache_cluster::settings::Settings;
+use groupcache_store::value::{Entry, Outcome};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use ahash::RandomState;
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use groupcache_group::concurrent::Concurrent;
+use groupcache_cluster::concurrent::Concurrent;
 use groupcache_memory::working_memory::{Charge, MULTIPLEXED_CALL_BYTES, Purpose, WorkingMemory};
 use groupcache_ports::outgoing::SMALL_BYTES;
 use tokio::time::Instant;

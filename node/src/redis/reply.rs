@@ -1,7 +1,7 @@
 //! Encodes replies in the protocol version of the client.
 
 use bytes::{BufMut, Bytes};
-use groupcache_group::operation::AddError;
+use groupcache_cluster::operation::AddError;
 
 use crate::access::Denied;
 use crate::calls::CallError;

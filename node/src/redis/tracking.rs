@@ -15,10 +15,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::purges::Purge;
 use groupcache_group::direct::Tracked;
 use groupcache_group::groups::Groups;
-use groupcache_group::peer::PurgeTarget;
-use groupcache_group::purges::Purge;
 use groupcache_group::roles::Listening;
 use groupcache_memory::working_memory::WorkingMemory;
 use parking_lot::Mutex;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use groupcache_group::operation::value_of;
-use groupcache_group::value::Entry;
+use groupcache_cluster::operation::value_of;
 use groupcache_ring::hash::xxh64;
+use groupcache_store::value::Entry;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 

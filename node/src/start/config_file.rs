@@ -206,7 +206,7 @@ loaders: [{ name: people, http: { url: 'http://people/{key}' } }]
             assert_eq!(group.max_bytes.whole(), Some(64 << 20));
             assert_eq!(group.loader_name.as_deref(), Some("people"));
             // As in an application that embeds the cache.
-            let embedded = groupcache_group::group::Settings::new("users", 64 << 20);
+            let embedded = groupcache_cluster::settings::Settings::new("users", 64 << 20);
             assert_eq!(group.hot_cache_percent.unsigned_abs(), embedded.hot_percent, "{text}");
             assert_eq!((own.memory_limit, own.configuration.access), (limit, None), "{text}");
         }

@@ -6,8 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::value::Key;
-use groupcache_group::view::View;
+use groupcache_cluster::view::View;
 use groupcache_member::configuration::{
     self, AccessPolicy, MAX_GROUPS, MAX_KEY_BYTES, MAX_PURGE_TIMEOUT, MAX_TOKENS, MAX_VALUE_BYTES,
     UrlTemplate,
@@ -23,6 +22,7 @@ use groupcache_proto::cluster::{self, SignedSnapshot};
 use groupcache_proto::{cache, convert, family, loader};
 use groupcache_sources::loaders::freshness;
 use groupcache_sources::loaders::grpc;
+use groupcache_store::value::Key;
 use http::header::CACHE_CONTROL;
 use http::{HeaderMap, HeaderValue, Request, Uri};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, percent_encode};

@@ -5,16 +5,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use groupcache_cluster::answer::Origin;
 use groupcache_cluster::loading::Loading;
-use groupcache_group::group::{Origin, Settings};
-use groupcache_group::groups::Groups;
-use groupcache_group::leases::Leases;
-use groupcache_group::peer::{
+use groupcache_cluster::peer::{
     Answer, Call, KeyValueAnswer, KeyValueRequest, PeerError, Peers, Reply, Request, with_deadline,
 };
-use groupcache_group::value::Key;
-use groupcache_group::view::View;
+use groupcache_cluster::settings::Settings;
+use groupcache_cluster::view::View;
+use groupcache_group::groups::Groups;
+use groupcache_group::leases::Leases;
 use groupcache_ring::Member;
+use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::sequence;

@@ -12,7 +12,7 @@ use groupcache_client::client::{Answer, Client, Source as AnswerSource};
 use groupcache_client::config::Builder;
 use groupcache_client::error::GetError;
 use groupcache_client::token::Token;
-use groupcache_group::stats::Stats;
+use groupcache_cluster::stats::Stats;
 use groupcache_node::access::Access;
 use groupcache_node::calls::Calls;
 use groupcache_node::calls::incoming::Incoming;

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
+use groupcache_cluster::peer::RemoveId;
 use groupcache_control::configuration::to_wire;
-use groupcache_group::peer::RemoveId;
 use groupcache_launcher::node::{Ports, member_flags};
 use groupcache_launcher::process::Process;
 use groupcache_node::node::Node;

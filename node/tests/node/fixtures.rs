@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use groupcache_group::loader::{LoadError, LoadManyRequest, LoadRequest, LoadResult, Loaded, Loader};
-use groupcache_group::metadata::Metadata;
-use groupcache_group::value::Key;
+use groupcache_cluster::loader::{LoadError, LoadManyRequest, LoadRequest, LoadResult, Loaded, Loader};
 use groupcache_member::configuration::{BreakerSettings, LoaderKind, LoaderSettings};
 use groupcache_settings::credentials::Credentials;
 use groupcache_sources::loaders::{CacheLimits, Loaders};
+use groupcache_store::metadata::Metadata;
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 /// Longer than a busy host needs for all loads of a test.

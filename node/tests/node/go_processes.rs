@@ -104,7 +104,7 @@ async fn start_beside(library: Library, process: &Process, source: SocketAddr) -
     let cluster = Cluster::start(1, with_go_peers(library, vec![process.url.clone()], &configuration)).await;
     let view = cluster.nodes[0].groups().view().unwrap();
     let is_theirs = |key: &String| match view.owner(key.as_bytes()) {
-        Some(groupcache_group::view::Place::Peer(owner)) => owner.is_go_process(),
+        Some(groupcache_cluster::view::Place::Peer(owner)) => owner.is_go_process(),
         _ => false,
     };
     let key = (0..).map(|n| format!("key-{n}")).find(is_theirs).unwrap();

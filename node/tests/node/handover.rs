@@ -25,7 +25,7 @@ async fn push(cluster: &Cluster, sequence: u64, state_of_last: State) {
     }
 }
 
-fn stats(node: &Node) -> groupcache_group::stats::Stats {
+fn stats(node: &Node) -> groupcache_cluster::stats::Stats {
     node.groups().get("users").unwrap().stats()
 }
 

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use axum::Extension;
 use futures::channel::mpsc;
-use groupcache_group::peer::PurgeTarget;
-use groupcache_group::value::Key;
+use groupcache_cluster::peer::PurgeTarget;
 use groupcache_node::access::Access as NodeAccess;
 use groupcache_node::calls::Calls;
 use groupcache_node::calls::incoming::Incoming;
@@ -23,6 +22,7 @@ use groupcache_proto::cache::{
 };
 use groupcache_proto::cluster::{Access, Configuration, Verb};
 use groupcache_ring::Version;
+use groupcache_store::value::Key;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Streaming;

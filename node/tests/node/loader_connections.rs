@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures::future::join_all;
-use groupcache_group::loader::{LoadError, Loaded};
+use groupcache_cluster::loader::{LoadError, Loaded};
 use groupcache_member::configuration::{LoaderKind, LoaderSettings};
 use groupcache_sources::loaders::Loaders;
 use groupcache_sources::loaders::budget::LoadMemory;
@@ -24,7 +24,7 @@ const INTERNAL_ERROR: u32 = 2;
 const REFUSED_STREAM: u32 = 7;
 const CANCEL: u32 = 8;
 
-fn new_loader(settings: LoaderSettings) -> std::sync::Arc<dyn groupcache_group::loader::Loader> {
+fn new_loader(settings: LoaderSettings) -> std::sync::Arc<dyn groupcache_cluster::loader::Loader> {
     make_loader(
         &Loaders::new(LoadMemory::new(8 << 20), LoadMetrics::default(), Secrets::new(PathBuf::new())),
         settings,

@@ -4,7 +4,7 @@ use std::fs;
 use std::sync::Arc;
 
 use futures::future::join_all;
-use groupcache_group::loader::{LoadError, Loader};
+use groupcache_cluster::loader::{LoadError, Loader};
 use groupcache_member::configuration::{LoaderKind, LoaderSettings, UrlTemplate};
 use groupcache_settings::credentials::Credentials;
 use groupcache_sources::loaders::Loaders;

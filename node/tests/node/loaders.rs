@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
-use groupcache_group::loader::{LoadError, Loaded, Loader};
-use groupcache_group::metadata::Metadata;
-use groupcache_group::value::Outcome;
+use groupcache_cluster::loader::{LoadError, Loaded, Loader};
 use groupcache_member::configuration::UrlTemplate;
 use groupcache_member::configuration::{LoaderKind, LoaderSettings};
 use groupcache_proto::loader::load_response::Outcome as LoadOutcome;
@@ -19,6 +17,8 @@ use groupcache_sources::loaders::Loaders;
 use groupcache_sources::loaders::budget::LoadMemory;
 use groupcache_sources::loaders::metrics::LoadMetrics;
 use groupcache_sources::secrets::Secrets;
+use groupcache_store::metadata::Metadata;
+use groupcache_store::value::Outcome;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -159,7 +159,7 @@ async fn a_result_has_its_content_type_and_says_whether_an_error_is_about_the_ke
     let source = Source::default();
     let loader = &loaders(&LoadMemory::new(8 << 20), &[("users", &source.start().await)])[0];
     let one = |text: &str| {
-        let request = groupcache_group::loader::LoadRequest {
+        let request = groupcache_cluster::loader::LoadRequest {
             group: "users".into(),
             key: key(&text),
             deadline: deadline(),

@@ -1,7 +1,7 @@
 //! Data that nodes send with their calls because invalidation depends on it: group names, and the age of voters.
 
-use groupcache_group::named::GroupName;
-use groupcache_group::peer::{Call, FetchOutcome, HeartbeatRequest, PurgeOutcome};
+use groupcache_cluster::named::GroupName;
+use groupcache_cluster::peer::{Call, FetchOutcome, HeartbeatRequest, PurgeOutcome};
 use tokio::time::{Duration, sleep};
 
 use crate::streams::{call, fetch_request, long_idle_timeout, peers, purge_request, start_node};

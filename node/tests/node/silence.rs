@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use groupcache_group::handoff::PageRequest;
-use groupcache_group::peer::{
+use groupcache_cluster::peer::{
     Ask, Call, ClientCopiesRequest, FenceRequest, HeartbeatRequest, KeyValueRequest, PeekManyRequest,
     PeekRequest, PeerError, RemoveId,
 };
+use groupcache_group::handoff::PageRequest;
 use groupcache_member::peers::IdleTimeout;
 use groupcache_node::node::Node;
 use groupcache_process::shutdown::{Shutdown, ShutdownResult};

@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
-use groupcache_group::clock::Clock;
-use groupcache_group::group::Answer;
-use groupcache_group::peer::{
+use groupcache_cluster::answer::Answer;
+use groupcache_cluster::clock::Clock;
+use groupcache_cluster::peer::{
     Call, FetchManyRequest, FetchOutcome, FetchRequest, HeartbeatRequest, KeyValueAnswer, KeyValueRequest,
     PeekRequest, PeerError, Peers, PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget,
     RemoveId, Reply, StoreRequest,
 };
-use groupcache_group::value::{Entry, Key, Outcome};
 use groupcache_launcher::ports::free_port;
 use groupcache_member::cluster::control::Control;
 use groupcache_member::metrics::PeerMetrics;
@@ -22,6 +21,7 @@ use groupcache_ports::frames::HELLO;
 use groupcache_proto::cluster::{ApplyRequest, ApplyResponse, SignedSnapshot};
 use groupcache_proxy::Proxy;
 use groupcache_ring::{Member, Version};
+use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use groupcache_cluster::loader::{FnLoader, Loaded};
 use groupcache_cluster::loading::Loading;
-use groupcache_group::group::Settings;
-use groupcache_group::loader::{FnLoader, Loaded};
+use groupcache_cluster::settings::Settings;
 use groupcache_proto::cache::GetRequest;
 use groupcache_proto::cluster::Verb;
 use groupcache_proto::family::{self, group_cache_client::GroupCacheClient};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use groupcache_group::clock::Clock;
+use groupcache_cluster::clock::Clock;
 use groupcache_node::node::Node;
 use groupcache_node::start::config::Config;
 use groupcache_process::shutdown::Shutdown;

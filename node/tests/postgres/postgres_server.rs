@@ -7,9 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use groupcache_group::loader::{LoadError, LoadManyRequest, LoadRequest, Loader};
-use groupcache_group::metadata::Metadata;
-use groupcache_group::value::{Key, Outcome};
+use groupcache_cluster::loader::{LoadError, LoadManyRequest, LoadRequest, Loader};
 use groupcache_launcher::ports::free_port;
 use groupcache_launcher::wait::Wait;
 use groupcache_member::configuration::{Database, LoaderKind, LoaderSettings};
@@ -21,6 +19,8 @@ use groupcache_sources::loaders::Loaders;
 use groupcache_sources::loaders::budget::LoadMemory;
 use groupcache_sources::loaders::metrics::LoadMetrics;
 use groupcache_sources::secrets::Secrets;
+use groupcache_store::metadata::Metadata;
+use groupcache_store::value::{Key, Outcome};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::net::TcpStream;
@@ -243,7 +243,7 @@ pub(crate) fn value(text: &str) -> LoadResult {
     Ok(Some(text.to_owned()))
 }
 
-fn answer(loaded: Result<groupcache_group::loader::Loaded, LoadError>) -> LoadResult {
+fn answer(loaded: Result<groupcache_cluster::loader::Loaded, LoadError>) -> LoadResult {
     match loaded {
         Ok(loaded) => Ok(match loaded.outcome {
             Outcome::Value(bytes) => Some(bytes.escape_ascii().to_string()),

@@ -7,10 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use groupcache_cluster::answer::Origin;
+use groupcache_cluster::loader::{FnLoader, Loaded};
 use groupcache_cluster::loading::Loading;
-use groupcache_group::group::{Group, Origin, Settings};
-use groupcache_group::loader::{FnLoader, Loaded};
-use groupcache_group::value::Key;
+use groupcache_cluster::settings::Settings;
+use groupcache_group::group::Group;
+use groupcache_store::value::Key;
 use rustix::time::{ClockId, clock_gettime};
 use serde::Serialize;
 use tokio::time::Instant;

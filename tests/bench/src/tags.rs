@@ -10,11 +10,13 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use groupcache_group::group::{Group, Origin, Settings};
-use groupcache_group::loader::{LoadRequest, LoadResult, Loaded, Loader, SourceAnswer};
-use groupcache_group::metadata::Metadata;
-use groupcache_group::selector::Selector;
-use groupcache_group::value::Key;
+use groupcache_cluster::answer::Origin;
+use groupcache_cluster::loader::{LoadRequest, LoadResult, Loaded, Loader, SourceAnswer};
+use groupcache_cluster::selector::Selector;
+use groupcache_cluster::settings::Settings;
+use groupcache_group::group::Group;
+use groupcache_store::metadata::Metadata;
+use groupcache_store::value::Key;
 use serde::Serialize;
 use tokio::time::{Instant, interval, sleep};
 

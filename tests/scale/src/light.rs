@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use groupcache_group::clock::Clock;
+use groupcache_cluster::clock::Clock;
+use groupcache_cluster::peer::Peers;
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::Leases;
-use groupcache_group::peer::Peers;
 use groupcache_member::certificates::certificates;
 use groupcache_member::cluster;
 use groupcache_member::cluster::control::Control;

@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::group::{GetError, Source};
-use groupcache_group::selector::Selector;
-use groupcache_group::value::{Key, Outcome};
+use groupcache_cluster::answer::{GetError, Source};
+use groupcache_cluster::selector::Selector;
+use groupcache_store::value::{Key, Outcome};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use groupcache_group::group::Source;
-use groupcache_group::value::Key;
-use groupcache_group::view::View;
+use groupcache_cluster::answer::Source;
+use groupcache_cluster::view::View;
+use groupcache_store::value::Key;
 
 use crate::database::RunningLoad;
 use crate::plan::Plan;

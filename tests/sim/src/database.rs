@@ -1,6 +1,6 @@
 //! The simulated database: a counter for each key, the loads in progress, and its current fault.
 
-use groupcache_group::simulation::FlightInfo;
+use groupcache_cluster::simulation::FlightInfo;
 
 use crate::plan::Plan;
 use crate::rng::SeededRng;

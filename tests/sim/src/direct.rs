@@ -4,9 +4,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use groupcache_cluster::loading::Loading;
-use groupcache_group::group::{NearCache, Settings};
+use groupcache_cluster::settings::{NearCache, Settings};
+use groupcache_cluster::simulation::Rule;
 use groupcache_group::groups::Groups;
-use groupcache_group::simulation::Rule;
 use tokio::time::sleep;
 
 use crate::plan::GROUP;

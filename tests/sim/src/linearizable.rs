@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_group::group::Eviction;
+use groupcache_cluster::settings::Eviction;
 use groupcache_history::check::{Anomaly, check};
 use groupcache_history::guarantee::{self, Guarantee};
 use groupcache_history::operation::{self, Call, Operation};

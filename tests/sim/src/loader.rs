@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use groupcache_group::loader::{LoadError, LoadRequest, Loaded, Loader, SourceAnswer, SourceError};
-use groupcache_group::metadata::Metadata;
-use groupcache_group::simulation;
-use groupcache_group::value::Key;
+use groupcache_cluster::loader::{LoadError, LoadRequest, Loaded, Loader, SourceAnswer, SourceError};
+use groupcache_cluster::simulation;
+use groupcache_store::metadata::Metadata;
+use groupcache_store::value::Key;
 use tokio::time::sleep;
 
 use crate::database::{LoadOutcome, RunningLoad};

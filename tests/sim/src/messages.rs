@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
-use groupcache_group::group::{Group, Origin};
-use groupcache_group::value::{Entry, Outcome as KeyOutcome};
+use groupcache_cluster::answer::Origin;
+use groupcache_group::group::Group;
+use groupcache_store::value::{Entry, Outcome as KeyOutcome};
 use parking_lot::Mutex;
 
 use crate::calls::Call;

@@ -1,6 +1,6 @@
 //! Mutation testing of the checker: with any one rule disabled, some seed must violate a guarantee.
 
-use groupcache_group::simulation::Rule;
+use groupcache_cluster::simulation::Rule;
 
 use crate::plan::NearMutation;
 use crate::world::{Options, Outcome, RunSeed};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use groupcache_cluster::stats::Sizes;
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::suspension::SuspensionEnd;
-use groupcache_group::stats::Sizes;
 use groupcache_ring::{Snapshot, State, Version};
 use parking_lot::Mutex;
 

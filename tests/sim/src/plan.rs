@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_cluster::settings::{Eviction, Mode, QuorumLoss, Settings};
+use groupcache_cluster::simulation::Rule;
 use groupcache_group::direct::DirectTiming;
-use groupcache_group::group::{Eviction, Mode, QuorumLoss, Settings};
-use groupcache_group::simulation::Rule;
-use groupcache_group::value::Key;
+use groupcache_store::value::Key;
 
 use crate::rng::SeededRng;
 

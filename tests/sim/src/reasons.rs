@@ -6,9 +6,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use groupcache_group::value::Key;
-use groupcache_group::view::{Place, View};
+use groupcache_cluster::view::{Place, View};
 use groupcache_ring::Version;
+use groupcache_store::value::Key;
 
 use crate::plan::{MAX_NODES, Plan};
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use groupcache_group::value::Key;
+use groupcache_store::value::Key;
 use parking_lot::Mutex;
 
 use crate::checker::Checker;

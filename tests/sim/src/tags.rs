@@ -2,8 +2,8 @@
 //! as a Remove of the keys that it matches.
 
 use bytes::Bytes;
-use groupcache_group::metadata::Metadata;
-use groupcache_group::selector::Selector;
+use groupcache_cluster::selector::Selector;
+use groupcache_store::metadata::Metadata;
 
 use crate::plan::Plan;
 use crate::rng::SeededRng;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_group::simulation::switch_off;
+use groupcache_cluster::simulation::switch_off;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use turmoil::Sim;

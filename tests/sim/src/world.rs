@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use groupcache_group::simulation::{self, Rule};
-use groupcache_group::stats::Sizes;
+use groupcache_cluster::simulation::{self, Rule};
+use groupcache_cluster::stats::Sizes;
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::calls::Call;

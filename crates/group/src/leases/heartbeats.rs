@@ -9,13 +9,13 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use groupcache_cluster::leases::Entries;
+use groupcache_cluster::peer::{Call, HeartbeatOutcome, HeartbeatReply, HeartbeatRequest};
 use groupcache_ring::{Member, Version};
 use tokio::time::Instant;
 
 use crate::groups::Groups;
 use crate::leases::catch_up::{Progress, read_log};
-use groupcache_cluster::leases::Entries;
-use groupcache_cluster::peer::{Call, HeartbeatOutcome, HeartbeatReply, HeartbeatRequest};
 use groupcache_cluster::rules;
 
 /// Heartbeats in one staleness bound. The lease expires only if almost that many are lost in a row.

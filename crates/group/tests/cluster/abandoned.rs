@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use groupcache_group::group::{AbandonedLoads, GetError, Settings, Source};
+use groupcache_cluster::answer::{GetError, Source};
+use groupcache_cluster::settings::{AbandonedLoads, Settings};
 use tokio::time::Instant;
 
 use crate::network::{Cluster, eventually, key, settings};

@@ -3,10 +3,11 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use groupcache_group::group::{Settings, Source};
+use groupcache_cluster::answer::Source;
+use groupcache_cluster::settings::Settings;
+use groupcache_cluster::stats::Stats;
 use groupcache_group::memory;
-use groupcache_group::stats::Stats;
-use groupcache_group::value::Key;
+use groupcache_store::value::Key;
 use tokio::time::sleep;
 
 use crate::callers::long_deadline;

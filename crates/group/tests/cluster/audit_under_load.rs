@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_cluster::new_value::NewValue;
-use groupcache_group::group::{Group, Settings};
+use groupcache_cluster::settings::Settings;
+use groupcache_cluster::stats::Stats;
+use groupcache_group::group::Group;
 use groupcache_group::memory;
-use groupcache_group::metadata::Metadata;
-use groupcache_group::stats::Stats;
-use groupcache_group::value::Key;
 use groupcache_ring::State;
+use groupcache_store::metadata::Metadata;
+use groupcache_store::value::Key;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use groupcache_group::group::{GetError, Origin, Source};
-use groupcache_group::value::Key;
+use groupcache_cluster::answer::{GetError, Origin, Source};
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::callers::assert_all_gets_ended;

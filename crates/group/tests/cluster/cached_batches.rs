@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use groupcache_group::group::{GetError, Origin, Settings, Source};
-use groupcache_group::value::Key;
+use groupcache_cluster::answer::{GetError, Origin, Source};
+use groupcache_cluster::settings::Settings;
+use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep};
 
 use crate::callers::assert_all_gets_ended;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use groupcache_group::group::{Answer, GetError, Origin};
-use groupcache_group::stats::Stats;
-use groupcache_group::value::Key;
+use groupcache_cluster::answer::{Answer, GetError, Origin};
+use groupcache_cluster::stats::Stats;
+use groupcache_store::value::Key;
 use tokio::task::{JoinHandle, yield_now};
 use tokio::time::Instant;
 

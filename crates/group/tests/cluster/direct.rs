@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use groupcache_cluster::answer::Source;
+use groupcache_cluster::failure::SetError;
+use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::settings::{NearCache, Settings};
 use groupcache_group::direct::{DirectTiming, DirectWrites};
-use groupcache_group::group::{NearCache, SetError, Settings, Source};
-use groupcache_group::peer::PurgeTarget;
-use groupcache_group::value::Key;
 use groupcache_ring::State;
+use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep};
 
 use crate::near_cache::Client;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use groupcache_group::value::Key;
+use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::direct::{change, read, set, start};

@@ -6,12 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use groupcache_cluster::new_value::NewValue;
-use groupcache_group::group::{Expiry, Settings, Update, UpdateError};
+use groupcache_cluster::operation::{Action, Condition, ETag, Expiry, Update, parse_number};
+use groupcache_cluster::settings::Settings;
 use groupcache_group::handoff::finish_migrations;
-use groupcache_group::operation::{Action, Condition, ETag, parse_number};
-use groupcache_group::value::{Entry, Key};
 use groupcache_key_value::program::{Decided, Interpreter, Program};
-use groupcache_key_value::results::{Returning, Summary};
+use groupcache_key_value::results::{Returning, Summary, UpdateError};
+use groupcache_store::value::{Entry, Key};
 use tokio::time::{Instant, sleep};
 
 use crate::network::{Cluster, Message, default_deadline};

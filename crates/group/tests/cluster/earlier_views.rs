@@ -6,11 +6,12 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_cluster::answer::Origin;
+use groupcache_cluster::caller::{Attempts, GetterCall};
 use groupcache_cluster::loading::Loading;
-use groupcache_group::caller::{Attempts, GetterCall};
-use groupcache_group::group::{Origin, Settings};
-use groupcache_group::selector::Selector;
-use groupcache_group::value::Key;
+use groupcache_cluster::selector::Selector;
+use groupcache_cluster::settings::Settings;
+use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep};
 
 use crate::callers::long_deadline;

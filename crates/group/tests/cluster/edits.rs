@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_cluster::answer::{Origin, Source};
 use groupcache_cluster::loading::Loading;
-use groupcache_group::group::{Origin, Settings, Source};
+use groupcache_cluster::settings::Settings;
 use tokio::time::sleep;
 
 use crate::handoff::wait_for_handoff;

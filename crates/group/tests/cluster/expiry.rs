@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_cluster::new_value::NewValue;
-use groupcache_group::operation::Action;
-use groupcache_group::value::Key;
+use groupcache_cluster::operation::Action;
 use groupcache_key_value::results::Returning;
+use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::network::{Cluster, Message, default_deadline};

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use groupcache_group::group::{GetError, RemoveError, SetError};
+use groupcache_cluster::answer::GetError;
+use groupcache_cluster::failure::{RemoveError, SetError};
 use groupcache_group::leases::DEFAULT_BOUND;
-use groupcache_group::value::Key;
+use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep};
 
 use crate::network::{Cluster, Message, WINDOW, default_deadline};

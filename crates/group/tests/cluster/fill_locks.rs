@@ -4,13 +4,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
-use groupcache_group::group::{
-    Answer, FillError, FillLock, GetError, GetOrLock, Group, QuorumLoss, Settings,
-};
-use groupcache_group::loader::{LoadError, Loaded};
-use groupcache_group::peer::{FetchOutcome, FetchRequest};
-use groupcache_group::replica::Filling;
-use groupcache_group::value::{Key, Outcome};
+use groupcache_cluster::answer::{Answer, GetError};
+use groupcache_cluster::loader::{LoadError, Loaded};
+use groupcache_cluster::peer::{FetchOutcome, FetchRequest};
+use groupcache_cluster::replica::{FillLock, Filling};
+use groupcache_cluster::settings::{QuorumLoss, Settings};
+use groupcache_group::group::Group;
+use groupcache_key_value::results::{FillError, GetOrLock};
+use groupcache_store::value::{Key, Outcome};
 use tokio::time::{Instant, sleep};
 
 use crate::callers::{assert_all_gets_ended, long_deadline};

@@ -6,15 +6,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use groupcache_cluster::failure::SetError;
 use groupcache_cluster::loading::Loading;
 use groupcache_cluster::new_value::NewValue;
-use groupcache_group::group::{Eviction, GetOrLock, SetError, Settings};
+use groupcache_cluster::replica::Filling;
+use groupcache_cluster::settings::{Eviction, Settings};
+use groupcache_cluster::simulation::seed_hashers;
 use groupcache_group::leases::DEFAULT_BOUND;
 use groupcache_group::pool::PoolSettings;
-use groupcache_group::replica::Filling;
-use groupcache_group::simulation::seed_hashers;
-use groupcache_group::value::{Key, Outcome};
+use groupcache_key_value::results::GetOrLock;
 use groupcache_ring::State;
+use groupcache_store::value::{Key, Outcome};
 use tokio::time::{Instant, sleep};
 
 use crate::network::{Cluster, Message, default_deadline, key, member};

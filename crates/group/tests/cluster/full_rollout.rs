@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use groupcache_group::group::Settings;
+use groupcache_cluster::settings::Settings;
 use groupcache_group::handoff;
-use groupcache_group::value::Key;
 use groupcache_ring::State;
+use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep};
 
 use crate::network::{Cluster, key, member, settings};

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use futures::future::join_all;
+use groupcache_cluster::peer::{Ask, Call};
 use groupcache_group::groups::Groups;
-use groupcache_group::peer::{Ask, Call};
-use groupcache_group::value::Key;
 use groupcache_ring::Version;
+use groupcache_store::value::Key;
 
 use crate::network::{Cluster, GROUP, default_deadline, key};
 use crate::replicated::{replicated, replicated_cluster, wait_until_in_sync};

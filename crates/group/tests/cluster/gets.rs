@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use groupcache_group::group::{GetError, Origin, Source};
-use groupcache_group::loader::LoadError;
-use groupcache_group::value::Outcome;
+use groupcache_cluster::answer::{GetError, Origin, Source};
+use groupcache_cluster::loader::LoadError;
+use groupcache_store::value::Outcome;
 use tokio::time::Instant;
 
 use crate::callers::assert_all_gets_ended;
@@ -242,7 +242,7 @@ async fn a_fetch_without_waiting_gets_is_cancelled() {
 async fn a_node_without_a_membership_is_not_ready() {
     let cluster = Cluster::just_started(1, &settings());
     let groups = groupcache_group::groups::Groups::new(
-        std::sync::Arc::new(groupcache_group::peer::NoPeers),
+        std::sync::Arc::new(groupcache_cluster::peer::NoPeers),
         groupcache_group::leases::Leases::standalone(),
     );
     groups.configure(vec![(settings(), cluster.loading())]);

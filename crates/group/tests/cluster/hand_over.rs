@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use groupcache_group::group::Settings;
+use groupcache_cluster::peer::Process;
+use groupcache_cluster::settings::Settings;
 use groupcache_group::leases::DEFAULT_BOUND;
-use groupcache_group::peer::Process;
 use groupcache_ring::State;
 use tokio::time::{Instant, sleep};
 

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use groupcache_group::group::{Origin, Settings, Source};
+use groupcache_cluster::answer::{Origin, Source};
+use groupcache_cluster::settings::Settings;
 use groupcache_group::handoff;
-use groupcache_group::value::Key;
 use groupcache_ring::State;
+use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep};
 
 use crate::network::{Cluster, Message, WINDOW, default_deadline, member, settings};

@@ -1,6 +1,6 @@
 //! What key-value groups report about their replicas, their balance and their history.
 
-use groupcache_group::group::Settings;
+use groupcache_cluster::settings::Settings;
 use groupcache_group::leases::DEFAULT_BOUND;
 use groupcache_key_value::LayoutChanges;
 use groupcache_key_value::health::{Health, Redundancy, Replication};

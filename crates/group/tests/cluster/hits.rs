@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_cluster::answer::{GetError, Origin, Source};
+use groupcache_cluster::loader::{FnLoader, LoadError, Loaded};
 use groupcache_cluster::loading::Loading;
-use groupcache_group::group::{GetError, Origin, Settings, Source};
-use groupcache_group::loader::{FnLoader, LoadError, Loaded};
-use groupcache_group::value::Outcome;
+use groupcache_cluster::settings::Settings;
+use groupcache_store::value::Outcome;
 use tokio::time::{Instant, advance, sleep_until};
 
 use crate::network::{Cluster, GROUP, Message, key, settings};
@@ -14,7 +15,7 @@ use crate::source::Response;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-async fn source_of(cluster: &Cluster, at: usize, key: &groupcache_group::value::Key) -> Source {
+async fn source_of(cluster: &Cluster, at: usize, key: &groupcache_store::value::Key) -> Source {
     cluster.get(at, key).await.unwrap().source
 }
 
@@ -124,7 +125,8 @@ async fn values_expire_within_the_last_tenth_of_their_ttl_and_never_later() {
 async fn the_shorter_ttl_of_loader_and_group_counts_and_zero_keeps_nothing() {
     let cluster = Cluster::with_settings(1, Settings { ttl: Some(MINUTE), ..settings() }).await;
     *cluster.source.ttl.lock() = Some(MINUTE / 2);
-    let remaining = |answer: groupcache_group::group::Answer| answer.entry.remaining(Instant::now()).unwrap();
+    let remaining =
+        |answer: groupcache_cluster::answer::Answer| answer.entry.remaining(Instant::now()).unwrap();
     assert!(remaining(cluster.get(0, &key("short")).await.unwrap()) <= MINUTE / 2);
     *cluster.source.ttl.lock() = Some(MINUTE * 2);
     assert!(remaining(cluster.get(0, &key("long")).await.unwrap()) > MINUTE / 2);

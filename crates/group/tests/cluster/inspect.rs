@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::explanation::NotCached;
-use groupcache_group::group::Settings;
-use groupcache_group::value::Key;
+use groupcache_cluster::explanation::NotCached;
+use groupcache_cluster::settings::Settings;
+use groupcache_store::value::Key;
 
 use crate::network::{Cluster, advance_in_steps, default_deadline, eventually, key, settings};
 use crate::source::Response;

@@ -4,9 +4,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
-use groupcache_group::group::{Settings, Source};
-
-use groupcache_group::peer::PurgeTarget;
+use groupcache_cluster::answer::Source;
+use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::settings::Settings;
 
 use crate::network::{Cluster, WINDOW, advance_in_steps, eventually, key, settings};
 use crate::source::counter;
@@ -55,7 +55,7 @@ async fn a_load_that_starts_during_the_source_lag_is_not_kept() {
     let deadline = crate::network::default_deadline();
     let get = tokio::spawn({
         let key = key.clone();
-        async move { group.get(key, groupcache_group::group::Origin::Client, deadline).await }
+        async move { group.get(key, groupcache_cluster::answer::Origin::Client, deadline).await }
     });
     cluster.source.wait_for_loads(1).await;
     advance_in_steps(LAG).await;

@@ -4,14 +4,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use groupcache_group::group::{NearCache, QuorumLoss, RemoveError, Settings};
-use groupcache_group::leases::predecessor;
-use groupcache_group::lending::{Copies, MAX_LEASE, RESUMABLE_LEASE};
-use groupcache_group::peer::{
+use groupcache_cluster::failure::RemoveError;
+use groupcache_cluster::peer::{
     Answer, Call, ClientCopies, Process, PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget,
     RemoveId, Request,
 };
-use groupcache_group::value::Key;
+use groupcache_cluster::settings::{NearCache, QuorumLoss, Settings};
+use groupcache_group::leases::predecessor;
+use groupcache_group::lending::{Copies, MAX_LEASE, RESUMABLE_LEASE};
+use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep};
 
 use crate::near_cache::Client;

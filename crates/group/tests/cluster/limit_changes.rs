@@ -4,9 +4,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_cluster::answer::Origin;
+use groupcache_cluster::loader::{FnLoader, Loaded, Loader};
 use groupcache_cluster::loading::Loading;
-use groupcache_group::group::{Group, Origin, Settings};
-use groupcache_group::loader::{FnLoader, Loaded, Loader};
+use groupcache_cluster::settings::Settings;
+use groupcache_group::group::Group;
 use tokio::time::{Instant, sleep};
 
 const MIB: u64 = 1 << 20;

@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use groupcache_cluster::loading::Loading;
-use groupcache_group::group::{Mode, Settings};
-use groupcache_group::groups::Groups;
-use groupcache_group::handoff::{self, Page, PageRequest};
-use groupcache_group::leases::{DEFAULT_BOUND, Leases, heartbeats};
-use groupcache_group::peer::{
+use groupcache_cluster::peer::{
     Answer, Call, FetchOutcome, KeyValueAnswer, PeerError, Peers, Process, RelayRequest, Reply, Request,
     with_deadline,
 };
-use groupcache_group::view::View;
+use groupcache_cluster::settings::{Mode, Settings};
+use groupcache_cluster::view::View;
+use groupcache_group::groups::Groups;
+use groupcache_group::handoff::{self, Page, PageRequest};
+use groupcache_group::leases::{DEFAULT_BOUND, Leases, heartbeats};
 use groupcache_ring::Member;
 
 use crate::network::{Cluster, Message, Network, view};

@@ -4,10 +4,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
-use groupcache_group::group::{GetError, Origin, Settings, Source};
-use groupcache_group::peer::PurgeTarget;
-use groupcache_group::value::{Key, Outcome};
+use groupcache_cluster::answer::{GetError, Origin, Source};
+use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::settings::Settings;
 use groupcache_ring::State;
+use groupcache_store::value::{Key, Outcome};
 
 use crate::callers::assert_all_gets_ended;
 use crate::network::{Cluster, Message, default_deadline, eventually, key, member, settings};
@@ -50,7 +51,7 @@ async fn concurrent_gets_of_many_keys_load_each_key_once_in_batches() {
         assert_all_gets_ended(&stats);
         gets += stats.gets;
         let view = cluster.group(at).view().unwrap();
-        let is_mine = |key: &&Key| view.owner(key.as_bytes()) == Some(groupcache_group::view::Place::Me);
+        let is_mine = |key: &&Key| view.owner(key.as_bytes()) == Some(groupcache_cluster::view::Place::Me);
         let mine = keys.iter().filter(is_mine).count() as u64;
         // If one key is left for the last call, the node uses Load for it.
         let single = u64::from(mine % 10 == 1);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::group::{GetError, Origin, Source};
+use groupcache_cluster::answer::{GetError, Origin, Source};
 use groupcache_ring::State;
 use tokio::time::Instant;
 

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_cluster::answer::{Answer, GetFailure, Origin, Source};
 use groupcache_cluster::new_value::NewValue;
-use groupcache_group::group::{Answer, Expiry, GetFailure, Origin, Settings, Source, Update};
-use groupcache_group::metadata::Metadata;
-use groupcache_group::value::{Entry, Key, Outcome};
+use groupcache_cluster::operation::{Expiry, Update};
+use groupcache_cluster::settings::Settings;
+use groupcache_store::metadata::Metadata;
+use groupcache_store::value::{Entry, Key, Outcome};
 
 use crate::handoff::wait_for_handoff;
 use crate::network::{Cluster, advance_in_steps, default_deadline, settings};

@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::future::poll_fn;
 use std::sync::Arc;
 
-use groupcache_group::group::{Answer, Origin};
+use groupcache_cluster::answer::{Answer, Origin};
+use groupcache_cluster::peer::{LeaseSecret, PurgeTarget};
 use groupcache_group::groups::Groups;
 use groupcache_group::lending::{Borrower, Copies, Invalidation, Loan};
-use groupcache_group::peer::{LeaseSecret, PurgeTarget};
-use groupcache_group::value::Key;
+use groupcache_store::value::Key;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;

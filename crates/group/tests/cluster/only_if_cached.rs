@@ -1,7 +1,8 @@
 //! A Get without loading answers from this node's caches or the owner's, and never reaches the source.
 
-use groupcache_group::group::{Answer, Settings, Source};
-use groupcache_group::value::{Key, Outcome};
+use groupcache_cluster::answer::{Answer, Source};
+use groupcache_cluster::settings::Settings;
+use groupcache_store::value::{Key, Outcome};
 
 use crate::metadata::typed;
 use crate::network::{Cluster, Message, advance_in_steps, default_deadline, settings};

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use groupcache_group::group::{Expiry, Settings, Source, UpdateError};
-use groupcache_group::operation::{Action, Condition, Operation};
-use groupcache_group::peer::PurgeTarget;
-use groupcache_group::value::Key;
-use groupcache_key_value::results::{Applied, Returning};
+use groupcache_cluster::answer::Source;
+use groupcache_cluster::operation::{Action, Condition, Expiry, Operation};
+use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::settings::Settings;
+use groupcache_key_value::results::{Applied, Returning, UpdateError};
+use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::network::{Cluster, Message, WINDOW, default_deadline, key};

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::group::{RemoveError, Settings, Source};
+use groupcache_cluster::answer::Source;
+use groupcache_cluster::failure::RemoveError;
+use groupcache_cluster::settings::Settings;
 use groupcache_group::leases::DEFAULT_BOUND;
 use tokio::time::Instant;
 

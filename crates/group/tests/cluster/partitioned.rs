@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_cluster::answer::{Origin, Source};
+use groupcache_cluster::explanation::NotCached;
+use groupcache_cluster::loader::Loaded;
 use groupcache_cluster::new_value::NewValue;
-use groupcache_group::explanation::NotCached;
-use groupcache_group::group::{Expiry, Origin, Settings, Source, Update};
+use groupcache_cluster::operation::{Expiry, Update};
+use groupcache_cluster::settings::Settings;
 use groupcache_group::leases::DEFAULT_BOUND;
-use groupcache_group::loader::Loaded;
-use groupcache_group::value::{Entry, Key, Outcome};
 use groupcache_ring::State;
+use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::{Instant, sleep};
 
 use crate::network::{Cluster, Message, WINDOW, default_deadline, key, member, settings};

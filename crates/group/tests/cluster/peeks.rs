@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use groupcache_group::group::{Origin, Settings, Source};
-use groupcache_group::peer::{Call, FetchOptions, FetchRequest, Request};
-use groupcache_group::value::{Key, Outcome};
+use groupcache_cluster::answer::{Origin, Source};
+use groupcache_cluster::peer::{Call, FetchOptions, FetchRequest, Request};
+use groupcache_cluster::settings::Settings;
 use groupcache_ring::{Member, Ring, State};
+use groupcache_store::value::{Key, Outcome};
 use tokio::time::Instant;
 
 use crate::network::{Cluster, Message, default_deadline, key, member, settings, view};

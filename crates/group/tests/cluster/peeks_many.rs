@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_cluster::answer::{Origin, Source};
+use groupcache_cluster::clock::Clock;
+use groupcache_cluster::loader::{FnLoader, Loaded};
 use groupcache_cluster::loading::Loading;
-use groupcache_group::clock::Clock;
-use groupcache_group::group::{Origin, Source};
+use groupcache_cluster::peer::{Ask, Call, NoPeers, PeekManyRequest, PeerError};
+use groupcache_cluster::view::View;
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::Leases;
-use groupcache_group::loader::{FnLoader, Loaded};
-use groupcache_group::peer::{Ask, Call, NoPeers, PeekManyRequest, PeerError};
-use groupcache_group::view::View;
 use groupcache_ring::{Member, Snapshot, Version};
 use tokio::time::Instant;
 

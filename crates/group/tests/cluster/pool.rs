@@ -4,14 +4,16 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_cluster::answer::Origin;
+use groupcache_cluster::loader::{FnLoader, Loaded, Loader};
 use groupcache_cluster::loading::Loading;
-use groupcache_group::group::{Eviction, Group, Origin, Settings};
+use groupcache_cluster::peer::NoPeers;
+use groupcache_cluster::settings::{Eviction, Settings};
+use groupcache_cluster::view::View;
+use groupcache_group::group::Group;
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::Leases;
-use groupcache_group::loader::{FnLoader, Loaded, Loader};
-use groupcache_group::peer::NoPeers;
 use groupcache_group::pool::PoolSettings;
-use groupcache_group::view::View;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tokio::time::{Instant, advance, sleep};
@@ -162,8 +164,9 @@ async fn groups_lend_the_unused_part_of_their_minimum() {
     let node = Node::start(&names.iter().map(|name| (name.as_str(), None)).collect::<Vec<_>>());
     let loader: Arc<dyn Loader> =
         Arc::new(FnLoader::new("zeros", |_| async { Ok(Loaded::value(vec![0; VALUE_BYTES])) }));
-    let large =
-        |name: &String| (Settings { max_value_bytes: 1 << 20, ..Settings::new(name, 1) }, loader.clone());
+    let large = |name: &String| {
+        (Settings { max_value_bytes: 1 << 20, ..Settings::new(name, 1) }, Loading::ByLoader(loader.clone()))
+    };
     node.0.configure(names.iter().map(large).collect());
     node.get_all("g0", 0..100).await;
     sleep(Duration::from_secs(2)).await;

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_group::group::{Group, Origin, Settings};
-use groupcache_group::loader::{FnLoader, LoadRequest, Loaded};
-use groupcache_group::prediction::{CURRENT, MEMORY_FACTORS};
-use groupcache_group::selector::Selector;
-use groupcache_group::value::Key;
+use groupcache_cluster::answer::Origin;
+use groupcache_cluster::loader::{FnLoader, LoadRequest, Loaded};
+use groupcache_cluster::prediction::{CURRENT, MEMORY_FACTORS};
+use groupcache_cluster::selector::Selector;
+use groupcache_cluster::settings::Settings;
+use groupcache_group::group::Group;
+use groupcache_store::value::Key;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tokio::time::{Instant, advance, sleep};

@@ -4,9 +4,10 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use futures::future::join_all;
-use groupcache_group::explanation::NotCached;
-use groupcache_group::group::{Answer, GetError, Settings};
-use groupcache_group::value::Key;
+use groupcache_cluster::answer::{Answer, GetError};
+use groupcache_cluster::explanation::NotCached;
+use groupcache_cluster::settings::Settings;
+use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep};
 
 use crate::metadata::serve;

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use groupcache_group::group::{Settings, Source};
+use groupcache_cluster::answer::Source;
+use groupcache_cluster::settings::Settings;
 use tokio::time::Instant;
 
 use crate::network::{Cluster, advance_in_steps, key, settings};

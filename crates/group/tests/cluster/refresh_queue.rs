@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use groupcache_group::group::Settings;
-use groupcache_group::value::Key;
+use groupcache_cluster::settings::Settings;
+use groupcache_store::value::Key;
 use tokio::time::sleep;
 
 use crate::many::numbered;

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use groupcache_group::group::{GetFailure, Origin, Settings, Source};
-use groupcache_group::value::Key;
+use groupcache_cluster::answer::{GetFailure, Origin, Source};
+use groupcache_cluster::settings::Settings;
+use groupcache_store::value::Key;
 
 use crate::metadata::serve;
 use crate::network::{Cluster, advance_in_steps, default_deadline, settings};

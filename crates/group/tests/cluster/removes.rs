@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use groupcache_group::group::{Origin, RemoveError, Source};
-use groupcache_group::value::{Key, Outcome};
+use groupcache_cluster::answer::{Origin, Source};
+use groupcache_cluster::failure::RemoveError;
 use groupcache_ring::{Member, State};
+use groupcache_store::value::{Key, Outcome};
 use tokio::task::JoinHandle;
 
 use crate::network::{Cluster, Message, WINDOW, default_deadline, eventually, key, member, settings, view};

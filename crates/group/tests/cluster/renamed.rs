@@ -3,8 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_group::group::{Group, Origin, RemoveError, Settings, Source};
-use groupcache_group::value::Key;
+use groupcache_cluster::answer::{Origin, Source};
+use groupcache_cluster::failure::RemoveError;
+use groupcache_cluster::settings::Settings;
+use groupcache_group::group::Group;
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::network::{Cluster, WINDOW, default_deadline, settings};

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_cluster::answer::{GetError, Source};
 use groupcache_cluster::loading::Loading;
-use groupcache_group::group::{GetError, Mode, Settings, Source};
-use groupcache_group::value::{Key, Outcome};
+use groupcache_cluster::settings::{Mode, Settings};
+use groupcache_store::value::{Key, Outcome};
 use tokio::time::{Instant, sleep};
 
 use crate::network::{Cluster, Message, WINDOW, advance_in_steps, default_deadline, key, settings};

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_cluster::peer::Process;
+use groupcache_cluster::view::View;
 use groupcache_group::leases::DEFAULT_BOUND;
-use groupcache_group::peer::Process;
-use groupcache_group::view::View;
 use groupcache_ring::{Snapshot, State, Version};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};

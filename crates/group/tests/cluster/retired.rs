@@ -4,7 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_group::group::{Group, Origin, Settings};
+use groupcache_cluster::answer::Origin;
+use groupcache_cluster::settings::Settings;
+use groupcache_group::group::Group;
 
 use crate::network::{Cluster, Message, default_deadline, key, settings};
 use crate::source::Response;

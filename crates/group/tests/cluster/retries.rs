@@ -1,8 +1,9 @@
 //! Callers that cancel and retry at another node: the cancelled call must not undo the retry.
 
 use bytes::Bytes;
-use groupcache_group::group::{Origin, Settings};
-use groupcache_group::value::Key;
+use groupcache_cluster::answer::Origin;
+use groupcache_cluster::settings::Settings;
+use groupcache_store::value::Key;
 use tokio::time::sleep;
 
 use crate::network::{Cluster, Message, default_deadline, settings};

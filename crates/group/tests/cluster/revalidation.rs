@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use groupcache_cluster::answer::Source;
 use groupcache_cluster::loading::Loading;
-use groupcache_group::group::{QuorumLoss, Settings, Source};
+use groupcache_cluster::settings::{QuorumLoss, Settings};
 use groupcache_group::leases::DEFAULT_BOUND;
-use groupcache_group::value::Key;
+use groupcache_store::value::Key;
 
 use crate::callers::long_deadline;
 use crate::metadata::serve;

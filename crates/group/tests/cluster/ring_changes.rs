@@ -5,10 +5,11 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use groupcache_group::group::{Origin, Settings};
-use groupcache_group::stats::Stats;
-use groupcache_group::value::Key;
+use groupcache_cluster::answer::Origin;
+use groupcache_cluster::settings::Settings;
+use groupcache_cluster::stats::Stats;
 use groupcache_ring::{Member, State};
+use groupcache_store::value::Key;
 use tokio::task::LocalSet;
 
 use crate::network::{Cluster, Message, default_deadline, key, member, settings};

@@ -1,8 +1,9 @@
 //! Groups with `onQuorumLoss: ServeStale`: an isolated node serves stale copies, but only to its own clients.
 
-use groupcache_group::group::{Origin, QuorumLoss, Settings, Source};
+use groupcache_cluster::answer::{Origin, Source};
+use groupcache_cluster::settings::{QuorumLoss, Settings};
 use groupcache_group::leases::DEFAULT_BOUND;
-use groupcache_group::value::Key;
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::callers::long_deadline;

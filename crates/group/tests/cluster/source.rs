@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use groupcache_group::group::Answer;
-use groupcache_group::loader::{
+use groupcache_cluster::answer::Answer;
+use groupcache_cluster::loader::{
     Admission, KeyResults, LatestDeadline, LoadError, LoadManyRequest, LoadRequest, LoadResult, Loaded,
     Loader, LoaderStatus, SourceAnswer, SourceError, SourceStatus, WaiterCount, all_at_once,
 };
-use groupcache_group::metadata::Metadata;
-use groupcache_group::value::{Key, Outcome};
+use groupcache_store::metadata::Metadata;
+use groupcache_store::value::{Key, Outcome};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};

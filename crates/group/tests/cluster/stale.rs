@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use groupcache_cluster::answer::Source;
+use groupcache_cluster::loader::FnLoader;
 use groupcache_cluster::loading::Loading;
-use groupcache_group::group::{Settings, Source};
-use groupcache_group::loader::FnLoader;
-use groupcache_group::value::{Key, Outcome};
+use groupcache_cluster::settings::Settings;
+use groupcache_store::value::{Key, Outcome};
 use tokio::time::Instant;
 
 use crate::callers::assert_all_gets_ended;
@@ -361,7 +362,7 @@ async fn new_limits_for_stale_values_apply_immediately() {
     cluster.get(0, &key("k")).await.unwrap();
     advance_in_steps(MINUTE).await;
     let failing = Arc::new(FnLoader::new("down", |_| async {
-        Err(groupcache_group::loader::LoadError::Failed { code: 14, message: "down".into() })
+        Err(groupcache_cluster::loader::LoadError::Failed { code: 14, message: "down".into() })
     }));
     cluster.nodes[0].configure(vec![(stale(Duration::ZERO, Duration::ZERO), Loading::ByLoader(failing))]);
     assert!(cluster.get(0, &key("k")).await.is_err());

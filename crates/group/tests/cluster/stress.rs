@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant as Clock};
 
-use groupcache_group::group::Settings;
-use groupcache_group::stats::Stats;
-use groupcache_group::value::Key;
+use groupcache_cluster::settings::Settings;
+use groupcache_cluster::stats::Stats;
+use groupcache_store::value::Key;
 
 use crate::network::{Cluster, key, settings};
 use crate::random::random_pause;

@@ -4,9 +4,10 @@
 
 use std::time::Duration;
 
-use groupcache_group::group::{Settings, Source};
-use groupcache_group::value::{Key, Outcome};
+use groupcache_cluster::answer::Source;
+use groupcache_cluster::settings::Settings;
 use groupcache_ring::State;
+use groupcache_store::value::{Key, Outcome};
 
 use crate::network::{Cluster, advance_in_steps, key, member, settings};
 use crate::source::{Response, counter};

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use groupcache_group::group::{QuorumLoss, Settings};
+use groupcache_cluster::selector::Selector;
+use groupcache_cluster::settings::{QuorumLoss, Settings};
+use groupcache_cluster::view::View;
 use groupcache_group::leases::DEFAULT_BOUND;
 use groupcache_group::leases::suspension::{DropReason, SuspensionEnd};
-use groupcache_group::selector::Selector;
-use groupcache_group::value::Key;
-use groupcache_group::view::View;
 use groupcache_ring::voter_history::VoterHistory;
 use groupcache_ring::{Member, State};
+use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep};
 
 use crate::callers::long_deadline;

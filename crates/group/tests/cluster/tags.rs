@@ -4,13 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::explanation::NotCached;
-use groupcache_group::group::{Group, Mode, Origin, Settings, Source};
-use groupcache_group::loader::{FnLoader, Loaded};
-use groupcache_group::metadata::Metadata;
-use groupcache_group::selector::{MAX_SELECTED, RemoveMatchingError, Selector, SelectorError};
-use groupcache_group::tags::TagError;
-use groupcache_group::value::{Key, Outcome};
+use groupcache_cluster::answer::{Origin, Source};
+use groupcache_cluster::explanation::NotCached;
+use groupcache_cluster::loader::{FnLoader, Loaded};
+use groupcache_cluster::selector::{MAX_SELECTED, RemoveMatchingError, Selector, SelectorError};
+use groupcache_cluster::settings::{Mode, Settings};
+use groupcache_group::group::Group;
+use groupcache_store::metadata::Metadata;
+use groupcache_store::tags::TagError;
+use groupcache_store::value::{Key, Outcome};
 use tokio::time::sleep;
 
 use crate::callers::long_deadline;
@@ -49,7 +51,7 @@ fn purge_tags(group: &Arc<Group>, round: usize, count: usize) {
     for tags in tags.chunks(MAX_SELECTED) {
         let selector = Selector::new(tags.to_vec(), Vec::new()).unwrap();
         group.read_through().unwrap().purge(
-            &groupcache_group::peer::PurgeTarget::Matching(selector),
+            &groupcache_cluster::peer::PurgeTarget::Matching(selector),
             WINDOW,
             None,
             false,

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_cluster::answer::{Origin, Source};
+use groupcache_cluster::failure::SetError;
 use groupcache_cluster::new_value::NewValue;
-use groupcache_group::group::{Origin, SetError, Source};
-use groupcache_group::value::Key;
+use groupcache_store::value::Key;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
@@ -48,7 +49,7 @@ async fn t2_a_load_from_before_a_removal_is_answered_and_kept_only_if_it_does_no
         cluster.remove_matching(1, selector).await;
         // The tombstone has to outlast the sweep, and the caches.
         sleep(Duration::from_millis(600)).await;
-        let larger = groupcache_group::group::Settings { max_bytes: 9 << 20, ..settings() };
+        let larger = groupcache_cluster::settings::Settings { max_bytes: 9 << 20, ..settings() };
         cluster.nodes[0].configure(vec![(larger, cluster.loading())]);
         cluster.source.hold_answers(false);
         let answer = before.await.unwrap().unwrap();

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use groupcache_group::group::{Expiry, Settings, Update, UpdateError};
-use groupcache_group::operation::{Action, Operation};
-use groupcache_group::value::{Entry, Key, Outcome};
+use groupcache_cluster::operation::{Action, Expiry, Operation, Update};
+use groupcache_cluster::settings::Settings;
 use groupcache_key_value::program::Decided;
+use groupcache_key_value::results::UpdateError;
+use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::{Instant, sleep};
 
 use crate::network::{Cluster, Message, WINDOW, default_deadline, key};

@@ -1,11 +1,10 @@
 //! Eviction and the predictions see each read of an application, whichever node or near cache answers it.
 
-use groupcache_group::caller::serve_uncounted;
-use groupcache_group::group::Settings;
-use groupcache_group::lending::count_near_hits;
-use groupcache_group::prediction::MEMORY_FACTORS;
-use groupcache_group::value::Key;
-use groupcache_group::view::Place;
+use bytes::Bytes;
+use groupcache_cluster::prediction::MEMORY_FACTORS;
+use groupcache_cluster::settings::Settings;
+use groupcache_cluster::view::Place;
+use groupcache_store::value::Key;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
@@ -33,7 +32,7 @@ async fn get_and_set(cluster: &Cluster) -> f64 {
         if group.get_without_loading(key.clone(), default_deadline()).await.unwrap().is_some() {
             hits += 1;
         } else {
-            group.set(key, "value".into(), None, None, default_deadline()).await.unwrap();
+            group.set(key, Bytes::from("value"), default_deadline()).await.unwrap();
         }
     }
     let stats: Vec<_> = (0..cluster.nodes.len()).map(|at| cluster.group(at).stats()).collect();
@@ -70,7 +69,7 @@ async fn the_gain_of_more_memory_is_predicted_for_get_and_set() {
         let cluster = start(1, (200.0 * factor) as u64).await;
         real.push(get_and_set(&cluster).await);
         if factor == 1.0 {
-            predicted.extend(cluster.group(0).prediction().unwrap().total.hit_ratios().unwrap());
+            predicted.extend(cluster.read_through(0).prediction().total.hit_ratios().unwrap());
         }
     }
     println!("predicted {predicted:.3?}, real {real:.3?}");
@@ -84,9 +83,14 @@ async fn reported_near_hits_keep_an_entry_and_uncounted_calls_do_not() {
     let [near, checked] = ["near", "checked"].map(key);
     cluster.get(0, &near).await.unwrap();
     cluster.get(0, &checked).await.unwrap();
-    count_near_hits(&group, 50, &[near.to_bytes(), "evicted".into()]);
+    cluster.read_through(0).count_near_hits(50, &[near.to_bytes(), "evicted".into()]);
     let is_cached = async |key: &Key, may_load| {
-        serve_uncounted(&group, key.clone(), may_load, default_deadline()).await.unwrap().is_some()
+        cluster
+            .read_through(0)
+            .get_uncounted(key.clone(), may_load, default_deadline())
+            .await
+            .unwrap()
+            .is_some()
     };
     assert!(is_cached(&checked, false).await && is_cached(&checked, true).await);
     assert_eq!((group.stats().reads, group.stats().hits), (52, 50));

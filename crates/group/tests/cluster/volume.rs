@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use groupcache_group::group::{Origin, Settings};
-use groupcache_group::peer::PurgeTarget;
-use groupcache_group::value::Key;
+use groupcache_cluster::answer::Origin;
+use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::settings::Settings;
+use groupcache_store::value::Key;
 
 use crate::callers::long_deadline;
 use crate::network::{Cluster, Message, key, settings};

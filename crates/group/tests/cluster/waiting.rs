@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use groupcache_group::group::{Group, Origin};
-use groupcache_group::loader::{FnLoader, LoadRequest, Loaded};
+use groupcache_cluster::answer::Origin;
+use groupcache_cluster::loader::{FnLoader, LoadRequest, Loaded};
+use groupcache_group::group::Group;
 use tokio::sync::Semaphore;
 
 use crate::network::{default_deadline, eventually, key, settings};

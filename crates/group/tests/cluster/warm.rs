@@ -1,7 +1,7 @@
 //! Ring changes cause few extra loads, because new owners receive the entries of the previous ones.
 
-use groupcache_group::value::Key;
 use groupcache_ring::{Member, State};
+use groupcache_store::value::Key;
 use std::time::Duration;
 
 use crate::network::{Cluster, key, member, settings};

@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use groupcache_cluster::answer::Source;
+use groupcache_cluster::caller::{Attempts, CallerLoader, GetterCall};
 use groupcache_cluster::loading::Loading;
-use groupcache_group::caller::{Attempts, CallerLoader, GetterCall};
-use groupcache_group::group::{Settings, Source};
-use groupcache_group::value::{Key, Outcome};
+use groupcache_cluster::settings::Settings;
 use groupcache_ring::State;
 use groupcache_ring::zones::ZonedRing;
+use groupcache_store::value::{Key, Outcome};
 use tokio::time::{sleep, timeout};
 
 use crate::direct;

@@ -1,8 +1,8 @@
 //! Serves the pages of a handoff to new owners.
 
+use groupcache_cluster::named::GroupName;
+use groupcache_cluster::peer::Call;
 use groupcache_group::handoff::{self, PageRequest};
-use groupcache_group::named::GroupName;
-use groupcache_group::peer::Call;
 use groupcache_ports::deadlines::Timing;
 use groupcache_proto::cluster::handoff_service_server::HandoffService;
 use groupcache_proto::cluster::{ListPageRequest, ListPageResponse};

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::slice;
 
 use futures::stream;
-use groupcache_group::peer::{Ask, Call, FetchManyRequest, FetchOutcome, PeerError};
+use groupcache_cluster::peer::{Ask, Call, FetchManyRequest, FetchOutcome, PeerError};
 use groupcache_proto::cluster::{self as wire, fetch_response};
 use tokio::time::Instant;
 

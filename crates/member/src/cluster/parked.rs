@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_group::peer::Reply;
+use groupcache_cluster::peer::Reply;
 use groupcache_ports::outgoing::buffered::BufferReservation;
 use parking_lot::Mutex;
 use tokio::time::sleep;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures::FutureExt;
-use groupcache_group::loader::LoadError;
-use groupcache_group::peer::{Answer, Call, FetchOutcome, PeerError, Reply, Request};
+use groupcache_cluster::loader::LoadError;
+use groupcache_cluster::peer::{Answer, Call, FetchOutcome, PeerError, Reply, Request};
 use groupcache_ring::Version;
 
 use crate::cluster::parked::ParkedAnswer;

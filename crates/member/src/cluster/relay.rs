@@ -9,10 +9,10 @@ use futures::channel::oneshot;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, Stream, StreamExt};
-use groupcache_group::caller::{
+use groupcache_cluster::caller::{
     self, Attempts, GetterCall, GetterResult, Offer, TokenAction, TokenError, TokenRequest,
 };
-use groupcache_group::peer::{self, Call};
+use groupcache_cluster::peer::{self, Call};
 use groupcache_ports::connection::Connection;
 use groupcache_ports::outgoing::AttachedPermits;
 use groupcache_proto::cluster::relay_service_server::RelayService;

@@ -1,7 +1,7 @@
 //! Configurations in the form of this release and of the first one.
 
+use groupcache_cluster::settings::AbandonedLoads;
 use groupcache_control::configuration::to_wire;
-use groupcache_group::group::AbandonedLoads;
 use groupcache_proto::cluster::loader::Kind;
 use groupcache_proto::cluster::{Access, Configuration, Group, GrpcLoader, HttpLoader, Loader, TokenRule};
 use groupcache_settings::access::{Token, Verb};

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use groupcache_group::peer::PeerError;
+use groupcache_cluster::peer::PeerError;
 use groupcache_proto::cluster::{AnnounceRequest, Caller};
 use groupcache_ring::Member;
 use tokio::time::{Instant, sleep};

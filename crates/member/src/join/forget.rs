@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use futures::future::{join_all, try_join_all};
-use groupcache_group::peer::PeerError;
+use groupcache_cluster::peer::PeerError;
 use groupcache_ports::dialing::Dialer;
 use groupcache_ports::secured;
 use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_group::peer::PeerError;
+use groupcache_cluster::peer::PeerError;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

@@ -1,6 +1,6 @@
 //! Fetches the keys of a batch that a peer has cached, in one message on the stream for small calls.
 
-use groupcache_group::peer::{Answer, FetchCachedRequest, PeerError, Reply};
+use groupcache_cluster::peer::{Answer, FetchCachedRequest, PeerError, Reply};
 use groupcache_memory::budget::{GroupId, IfLate};
 use groupcache_proto::cluster as wire;
 use groupcache_proto::cluster::exchange_response::Answer as StreamAnswer;

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::TryFutureExt;
-use groupcache_group::peer::PeerError;
+use groupcache_cluster::peer::PeerError;
 use groupcache_proto::cluster::exchange_request::Call;
 use groupcache_proto::cluster::exchange_response::Answer;
 use tokio::sync::{Semaphore, SemaphorePermit};

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use groupcache_group::peer::PeerError;
+use groupcache_cluster::peer::PeerError;
 use groupcache_process::scheduling::{self, STALL_WINDOW};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};

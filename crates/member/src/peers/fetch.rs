@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use groupcache_group::loader::LoadError;
-use groupcache_group::peer::{Answer, FetchOutcome, FetchRequest, PeerError, Reply};
+use groupcache_cluster::loader::LoadError;
+use groupcache_cluster::peer::{Answer, FetchOutcome, FetchRequest, PeerError, Reply};
 use groupcache_memory::budget::{GroupId, IfLate};
 use groupcache_memory::refusals::Reason;
 use groupcache_proto::cluster as wire;

@@ -1,7 +1,7 @@
 //! Asks a previous owner for a page of a handoff.
 
+use groupcache_cluster::peer::{Call, PeerError};
 use groupcache_group::handoff::{Page, PageRequest};
-use groupcache_group::peer::{Call, PeerError};
 use groupcache_proto::cluster::{Caller, ListPageRequest};
 use tokio::time::timeout_at;
 

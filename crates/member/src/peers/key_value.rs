@@ -1,6 +1,6 @@
 //! Sends the messages of key-value groups, and tells which failures leave no doubt about their effect.
 
-use groupcache_group::peer::{Answer, KeyValueAnswer, KeyValueRequest, PeerError, Reply};
+use groupcache_cluster::peer::{Answer, KeyValueAnswer, KeyValueRequest, PeerError, Reply};
 use groupcache_proto::cluster as wire;
 use groupcache_proto::cluster::exchange_response::Answer as StreamAnswer;
 use groupcache_ring::Version;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use groupcache_group::peer::{Answer, FetchManyRequest, FetchOutcome, FetchRequest, PeerError, Reply};
+use groupcache_cluster::peer::{Answer, FetchManyRequest, FetchOutcome, FetchRequest, PeerError, Reply};
 use groupcache_memory::working_memory::{Charge, Purpose};
 use groupcache_proto::cluster::{self as wire, fetch_response};
 use groupcache_proto::convert;

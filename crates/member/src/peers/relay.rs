@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::channel::mpsc;
-use groupcache_group::caller::{TokenAction, TokenError, TokenRequest};
-use groupcache_group::peer::{Answer, FetchOutcome, FetchRequest, PeerError, RelayRequest, Reply};
+use groupcache_cluster::caller::{TokenAction, TokenError, TokenRequest};
+use groupcache_cluster::peer::{Answer, FetchOutcome, FetchRequest, PeerError, RelayRequest, Reply};
 use groupcache_proto::cluster::{self as wire, relay_request};
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use groupcache_group::peer::{self, PeekRequest, PeerError, Reply, Request};
+use groupcache_cluster::peer::{self, PeekRequest, PeerError, Reply, Request};
 use groupcache_memory::working_memory::{Charge, Purpose};
 use groupcache_proto::cluster as wire;
 use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use groupcache_group::peer::PeerError;
+use groupcache_cluster::peer::PeerError;
 use groupcache_process::causes::causes;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_group::clock::Clock;
-use groupcache_group::named::GroupName;
-use groupcache_group::peer::{Ask, PeerError, Reply};
-use groupcache_group::trace::Headers;
+use groupcache_cluster::clock::Clock;
+use groupcache_cluster::named::GroupName;
+use groupcache_cluster::peer::{Ask, PeerError, Reply};
+use groupcache_cluster::trace::Headers;
 use groupcache_memory::account::MemoryAccount;
 use groupcache_proto::{cluster as wire, convert};
 use groupcache_ring::Version;

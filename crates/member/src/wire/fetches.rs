@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use groupcache_group::group::{Answer, Source};
-use groupcache_group::loader::{LoadError, SourceError};
-use groupcache_group::peer::{
+use groupcache_cluster::answer::{Answer, Source};
+use groupcache_cluster::loader::{LoadError, SourceError};
+use groupcache_cluster::peer::{
     FetchCachedRequest, FetchManyRequest, FetchOptions, FetchOutcome, FetchRequest, Reply,
 };
-use groupcache_group::value::{Key, Outcome};
 use groupcache_proto::cluster::{self as wire, fetch_response};
 use groupcache_proto::convert;
 use groupcache_ring::Version;
+use groupcache_store::value::{Key, Outcome};
 use tokio::time::Instant;
 use tonic::Status;
 

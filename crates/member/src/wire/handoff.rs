@@ -1,11 +1,11 @@
 //! The messages for reading entries from another node's main cache during a handoff.
 
 use bytes::Bytes;
-use groupcache_group::metadata::Item;
-use groupcache_group::peer::{PeekManyRequest, PeekRequest, Reply};
-use groupcache_group::value::Key;
+use groupcache_cluster::peer::{PeekManyRequest, PeekRequest, Reply};
 use groupcache_proto::cluster as wire;
 use groupcache_proto::convert;
+use groupcache_store::metadata::Item;
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 use tonic::Status;
 

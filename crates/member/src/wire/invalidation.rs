@@ -3,20 +3,20 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::direct::{PlacementId, Restriction, RestrictionReport};
-use groupcache_group::named::GroupName;
-use groupcache_group::peer::{
+use groupcache_cluster::named::GroupName;
+use groupcache_cluster::peer::{
     Absent, Answer, Ask, ClientCopies, ClientCopiesRequest, FenceRequest, HeartbeatOutcome, HeartbeatReply,
     HeartbeatRequest, KeyPositions, LeaseSecret, LogCursor, LogPage, LoggedPurge, PeerError, PurgeAck,
     PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget, RemoveId, Reply, Request, Resume,
     StoreRequest,
 };
-use groupcache_group::selector::Selector;
-use groupcache_group::value::Key;
+use groupcache_cluster::selector::Selector;
+use groupcache_group::direct::{PlacementId, Restriction, RestrictionReport};
 use groupcache_proto::cluster::purge_response::ClientCopies as WireCopies;
 use groupcache_proto::cluster::{self as wire, beat_response};
 use groupcache_proto::convert;
 use groupcache_ring::snapshot::MAX_MEMBERS;
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 use tonic::Status;
 

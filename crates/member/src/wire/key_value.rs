@@ -1,6 +1,6 @@
 //! The envelope of the messages of key-value groups.
 
-use groupcache_group::peer::{KeyValueAnswer, KeyValueRequest, Reply};
+use groupcache_cluster::peer::{KeyValueAnswer, KeyValueRequest, Reply};
 use groupcache_proto::cluster as wire;
 use groupcache_proto::convert;
 use tokio::time::Instant;

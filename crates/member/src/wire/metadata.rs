@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use groupcache_group::loader::SourceStatus;
-use groupcache_group::metadata::{Metadata, TimeLimits};
+use groupcache_cluster::loader::SourceStatus;
 use groupcache_proto::cluster as wire;
+use groupcache_store::metadata::{Metadata, TimeLimits};
 
 use crate::wire::millis;
 

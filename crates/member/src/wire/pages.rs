@@ -1,8 +1,8 @@
 //! The messages for the pages of a handoff, and for its status.
 
 use groupcache_group::handoff::{Cursor, OfferedKey, Page, Progress};
-use groupcache_group::value::Key;
 use groupcache_proto::cluster as wire;
+use groupcache_store::value::Key;
 
 use crate::configuration::MAX_KEY_BYTES;
 

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::caller::{
+use groupcache_cluster::answer::{Answer, Source};
+use groupcache_cluster::caller::{
     AttemptStatus, GetterRequest, TokenAction, TokenError, TokenRequest, WantedKey,
 };
-use groupcache_group::group::{Answer, Source};
-use groupcache_group::loader::{LoadError, Loaded, SourceAnswer};
-use groupcache_group::metadata::Item;
-use groupcache_group::peer::FetchOutcome;
-use groupcache_group::value::Entry;
+use groupcache_cluster::loader::{LoadError, Loaded, SourceAnswer};
+use groupcache_cluster::peer::FetchOutcome;
 use groupcache_proto::cluster as wire;
+use groupcache_store::metadata::Item;
+use groupcache_store::value::Entry;
 use tokio::time::Instant;
 use tonic::{Code, Status};
 

@@ -1,18 +1,18 @@
 //! An entry never lives longer on other nodes than on the node it came from, and keeps what the source said.
 
-use groupcache_group::group::{Answer, Source};
-use groupcache_group::loader::{LoadError, SourceError, SourceStatus};
-use groupcache_group::metadata::{Metadata, TimeLimits};
-use groupcache_group::named::GroupName;
-use groupcache_group::peer::{
+use groupcache_cluster::answer::{Answer, Source};
+use groupcache_cluster::loader::{LoadError, SourceError, SourceStatus};
+use groupcache_cluster::named::GroupName;
+use groupcache_cluster::peer::{
     ClientCopies, ClientCopiesRequest, FetchOutcome, HeartbeatOutcome, HeartbeatReply, KeyPositions,
     LogCursor, LogPage, LoggedPurge, PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget,
     RemoveId,
 };
-use groupcache_group::selector::Selector;
-use groupcache_group::value::Key;
+use groupcache_cluster::selector::Selector;
 use groupcache_proto::cluster::purge_response::ClientCopies::{ClientsMs, PredecessorClientsMs};
 use groupcache_ring::Version;
+use groupcache_store::metadata::{Metadata, TimeLimits};
+use groupcache_store::value::Key;
 use proptest::prelude::*;
 
 use super::*;

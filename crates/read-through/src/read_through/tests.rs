@@ -12,8 +12,7 @@ use groupcache_cluster::peer::{Call, PeerError, PurgeTarget, Reply, with_deadlin
 use groupcache_ring::Member;
 use groupcache_ring::Version;
 use groupcache_store::metadata::Metadata;
-use groupcache_store::value::Entry;
-use groupcache_store::value::Outcome;
+use groupcache_store::value::{Entry, Outcome};
 use proptest::prelude::*;
 use tokio::sync::Semaphore;
 

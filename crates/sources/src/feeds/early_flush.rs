@@ -8,8 +8,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_cluster::peer::PurgeTarget;
 use groupcache_group::groups::Groups;
-use groupcache_group::peer::PurgeTarget;
 use groupcache_postgres::feed::observer::Observer;
 use parking_lot::Mutex;
 use tokio::time::sleep;

@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use groupcache_group::loader::{
+use groupcache_cluster::loader::{
     Admission, KeyResults, LatestDeadline, LoadError, LoadManyRequest, LoadRequest, LoadResult, Loader,
     LoaderStatus, SourceAnswer, WaiterCount,
 };
-use groupcache_group::metadata::Metadata;
-use groupcache_group::value::Key;
 use groupcache_postgres::feed::SHORT_TTL;
+use groupcache_store::metadata::Metadata;
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::feeds::Feed;

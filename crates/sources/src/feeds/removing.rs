@@ -4,15 +4,15 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
+use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::selector::{MAX_SELECTED, RemoveMatchingError, Selector};
 use groupcache_group::group::Group;
 use groupcache_group::groups::Groups;
-use groupcache_group::peer::PurgeTarget;
-use groupcache_group::selector::{MAX_SELECTED, RemoveMatchingError, Selector};
-use groupcache_group::tags::check_tag;
-use groupcache_group::value::Key;
 use groupcache_member::cluster::MAX_KEYS;
 use groupcache_member::configuration::MAX_KEY_BYTES;
 use groupcache_postgres::feed::changes::{Name, Outdated};
+use groupcache_store::tags::check_tag;
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::feeds::Feed;

@@ -1,8 +1,8 @@
 //! Loads the keys of a failed batch with single calls, so that neither its size nor one bad key fails the others.
 
 use futures::{FutureExt, StreamExt, stream};
-use groupcache_group::loader::SourceAnswer;
-use groupcache_group::value::Key;
+use groupcache_cluster::loader::SourceAnswer;
+use groupcache_store::value::Key;
 
 use crate::loaders::failure::{Failure, UNIMPLEMENTED};
 use crate::loaders::health::Health;

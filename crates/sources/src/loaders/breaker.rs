@@ -9,8 +9,8 @@
 
 use std::time::Duration;
 
-use groupcache_group::value::Key;
 use groupcache_member::configuration::BreakerSettings;
+use groupcache_store::value::Key;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

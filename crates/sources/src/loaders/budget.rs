@@ -6,13 +6,13 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use groupcache_group::loader::{ReservedMemory, SourceAnswer};
-use groupcache_group::value::Outcome;
+use groupcache_cluster::loader::{ReservedMemory, SourceAnswer};
 pub use groupcache_member::memory::Reservation;
 use groupcache_member::memory::{Budget, GroupId, MemoryAccount};
 use groupcache_memory::refusals::Refusals;
 use groupcache_memory::retry::retry_until;
 use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
+use groupcache_store::value::Outcome;
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::loaders::stopwatch::own_wait;

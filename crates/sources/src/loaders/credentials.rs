@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use groupcache_group::trace;
+use groupcache_cluster::trace;
 use groupcache_settings::credentials::{Credentials as Settings, SecretKey, value_fault};
 use groupcache_tls::credentials::{CHAIN_FILE, CertifiedChain, KEY_FILE};
 use groupcache_tls::validity::ChainValidity;

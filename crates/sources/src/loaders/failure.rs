@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use groupcache_group::loader::{LoadError, SourceError, SourceStatus};
+use groupcache_cluster::loader::{LoadError, SourceError, SourceStatus};
 use tonic::Code;
 
 use crate::loaders::verdict::{Cause, Verdict};

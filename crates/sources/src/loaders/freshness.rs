@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use groupcache_group::metadata::{Metadata, TimeLimits};
+use groupcache_store::metadata::{Metadata, TimeLimits};
 use http::header::{AGE, AsHeaderName, CACHE_CONTROL, DATE, EXPIRES, VARY};
 use http::{HeaderMap, HeaderName};
 

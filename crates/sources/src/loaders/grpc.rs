@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use groupcache_group::loader::{LoadManyRequest, LoadRequest, Loaded, SourceAnswer};
-use groupcache_group::metadata::Metadata;
-use groupcache_group::trace::{self, KeyValue};
-use groupcache_group::value::{Key, Outcome};
+use groupcache_cluster::loader::{LoadManyRequest, LoadRequest, Loaded, SourceAnswer};
+use groupcache_cluster::trace::{self, KeyValue};
 use groupcache_process::causes::causes;
 use groupcache_proto::loader::{self as wire, load_response, load_result};
+use groupcache_store::metadata::Metadata;
+use groupcache_store::value::{Key, Outcome};
 use http::{HeaderMap, Uri};
 use prost::Message;
 use tokio::time::{Instant, timeout_at};

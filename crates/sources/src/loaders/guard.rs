@@ -17,16 +17,16 @@ use std::time::Duration;
 
 use futures::TryFutureExt;
 use futures::future::BoxFuture;
-use groupcache_group::loader::{
+use groupcache_cluster::loader::{
     self, Admission, LatestDeadline, LoadError, LoadManyRequest, LoadRequest, LoadResult, Loader,
     LoaderStatus, ReservedMemory, SourceAnswer, SourceError, WaiterCount,
 };
-use groupcache_group::metadata::Metadata;
-use groupcache_group::trace::{self, KeyValue, Span, SpanKind};
-use groupcache_group::value::{Key, Outcome};
+use groupcache_cluster::trace::{self, KeyValue, Span, SpanKind};
 use groupcache_member::configuration::LoaderSettings;
 use groupcache_memory::refusals::{Reason, Refusals};
 use groupcache_proto::inspect::LastRequest;
+use groupcache_store::metadata::Metadata;
+use groupcache_store::value::{Key, Outcome};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::loaders::balancer::{Alternatives, Balancer, Route};

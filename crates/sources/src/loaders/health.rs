@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_group::value::Key;
 use groupcache_ring::hash::xxh64;
+use groupcache_store::value::Key;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

@@ -6,7 +6,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use groupcache_group::loader::WaiterCount;
+use groupcache_cluster::loader::WaiterCount;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

@@ -6,8 +6,8 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use groupcache_group::loader::{LatestDeadline, WaiterCount};
-use groupcache_group::trace::Span;
+use groupcache_cluster::loader::{LatestDeadline, WaiterCount};
+use groupcache_cluster::trace::Span;
 use groupcache_member::configuration::LoaderSettings;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};

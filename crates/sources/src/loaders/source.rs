@@ -1,10 +1,10 @@
 //! The trait for loaders inside a guard. Unlike the group's `Loader`, it gives each failure a verdict.
 
 use futures::future::BoxFuture;
-use groupcache_group::loader::{LoadManyRequest, LoadRequest, Loader, SourceAnswer};
-use groupcache_group::metadata::Metadata;
-use groupcache_group::value::Key;
+use groupcache_cluster::loader::{LoadManyRequest, LoadRequest, Loader, SourceAnswer};
 use groupcache_proto::inspect::LastRequest;
+use groupcache_store::metadata::Metadata;
+use groupcache_store::value::Key;
 
 use crate::loaders::balancer::Route;
 use crate::loaders::failure::{Failure, UNIMPLEMENTED, failure};

@@ -1,14 +1,14 @@
 //! The SQL loader, which loads one key or a batch with a single PostgreSQL query.
 
 use futures::future::BoxFuture;
-use groupcache_group::loader::{LoadManyRequest, LoadRequest, Loaded, SourceAnswer};
-use groupcache_group::metadata::Metadata;
-use groupcache_group::value::{Key, Outcome};
+use groupcache_cluster::loader::{LoadManyRequest, LoadRequest, Loaded, SourceAnswer};
 use groupcache_member::configuration::MAX_VALUE_BYTES;
 use groupcache_postgres::database::Database;
 use groupcache_postgres::error::Error;
 use groupcache_postgres::query::Query;
 use groupcache_postgres::row_result::RowResult;
+use groupcache_store::metadata::Metadata;
+use groupcache_store::value::{Key, Outcome};
 
 use crate::loaders::balancer::Route;
 use crate::loaders::batch_limit::BatchLimit;

@@ -2,8 +2,8 @@
 
 use std::sync::OnceLock;
 
-use groupcache_group::metadata::Metadata;
-use groupcache_group::tags::MAX_TAG_BYTES;
+use groupcache_store::metadata::Metadata;
+use groupcache_store::tags::MAX_TAG_BYTES;
 use http::{HeaderMap, HeaderName};
 
 static SURROGATE_KEY: HeaderName = HeaderName::from_static("surrogate-key");

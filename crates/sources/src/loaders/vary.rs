@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use groupcache_group::metadata::Metadata;
 use groupcache_ring::etag::ETag;
+use groupcache_store::metadata::Metadata;
 use http::HeaderMap;
 use http::header::VARY;
 

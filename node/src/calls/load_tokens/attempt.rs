@@ -4,8 +4,8 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use groupcache_group::caller::{Attempts, CallerLoader, GetterCall, GetterResult, Offer, WantedKey};
-use groupcache_group::value::Key;
+use groupcache_cluster::caller::{Attempts, CallerLoader, GetterCall, GetterResult, Offer, WantedKey};
+use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep_until};
 
 pub(super) struct TokenOffer {

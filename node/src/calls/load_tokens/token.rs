@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use groupcache_group::caller::TokenId;
+use groupcache_cluster::caller::TokenId;
 
 pub(super) struct Token {
     /// Random, so that it can neither be guessed nor be valid in another process.

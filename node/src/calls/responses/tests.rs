@@ -1,8 +1,7 @@
 //! Each status fits into the headers that clients accept.
 
-use groupcache_group::group::NodeFailure;
-
-use groupcache_group::loader::SourceStatus;
+use groupcache_cluster::failure::NodeFailure;
+use groupcache_cluster::loader::SourceStatus;
 
 use super::*;
 

@@ -6,8 +6,8 @@ use std::task::{Context, Poll};
 
 use futures::future::{AbortHandle, BoxFuture, abortable};
 use futures::{FutureExt, StreamExt};
-use groupcache_group::concurrent::Concurrent;
-use groupcache_group::group::GetError;
+use groupcache_cluster::answer::GetError;
+use groupcache_cluster::concurrent::Concurrent;
 use groupcache_memory::refusals::Reason;
 use groupcache_memory::working_memory::{Charge, MULTIPLEXED_CALL_BYTES, Purpose};
 use groupcache_ports::outgoing::UnsentResponses;

@@ -1,7 +1,7 @@
 //! Answers the leading keys of a GetMany from the cache.
 
 use bytes::Bytes;
-use groupcache_group::group::Answer;
+use groupcache_cluster::answer::Answer;
 use groupcache_member::cluster::MAX_KEYS;
 use groupcache_ports::outgoing::{SMALL_BYTES, SendPermit};
 use groupcache_proto::cache::{self as wire, key_result};

@@ -5,12 +5,12 @@ use std::task::Context;
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::caller::{Attempts, GetterRequest, GetterResult};
-use groupcache_group::loader::Loaded;
-use groupcache_group::value::Outcome;
+use groupcache_cluster::caller::{Attempts, GetterRequest, GetterResult};
+use groupcache_cluster::loader::Loaded;
 use groupcache_member::wire::{max_view_age_ms, millis};
 use groupcache_process::log_limiter::LogLimiter;
 use groupcache_proto::cache::{self as wire, getter_result};
+use groupcache_store::value::Outcome;
 use tokio::time::Instant;
 
 use crate::access::rules::Verb;

@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use futures::stream::{self, BoxStream, StreamExt};
-use groupcache_group::view::View;
+use groupcache_cluster::view::View;
 use groupcache_proto::cache as wire;
 use groupcache_ring::State;
 use groupcache_ring::hash::xxh64;

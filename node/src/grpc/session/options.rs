@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_group::caller::{self, CallerLoader, GetterCall};
-use groupcache_group::group::{AbandonedLoads, Answer};
-use groupcache_group::trace::Headers;
+use groupcache_cluster::answer::Answer;
+use groupcache_cluster::caller::{self, CallerLoader, GetterCall};
+use groupcache_cluster::settings::AbandonedLoads;
+use groupcache_cluster::trace::Headers;
 use groupcache_ports::deadlines::{MAX_DEADLINE, Timing};
 use groupcache_proto::cache as wire;
 use tokio::time::Instant;

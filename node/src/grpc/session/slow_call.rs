@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use groupcache_group::caller::{Getter, Offer};
-use groupcache_group::group::Answer;
-use groupcache_group::value::Key;
+use groupcache_cluster::answer::Answer;
+use groupcache_cluster::caller::{Getter, Offer};
 use groupcache_member::configuration::MAX_KEY_BYTES;
 use groupcache_ports::outgoing::UnsentResponses;
 use groupcache_proto::cache::{self as wire, key_result};
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::calls::CallError;

@@ -3,9 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use groupcache_group::group::Update;
-use groupcache_group::operation::{Action, AddError, Operation, parse_number};
-use groupcache_group::value::Entry;
+use groupcache_cluster::operation::{Action, AddError, Operation, Update, parse_number};
+use groupcache_store::value::Entry;
 
 use crate::redis::call::{Call, CallResult, later};
 use crate::redis::commands::{Command, MANY};

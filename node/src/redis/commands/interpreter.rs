@@ -6,10 +6,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use groupcache_group::group::Update;
-use groupcache_group::value::{Entry, Key};
+use groupcache_cluster::operation::Update;
 use groupcache_key_value::program::Interpreter;
 use groupcache_ports::outgoing::UnsentResponses;
+use groupcache_store::value::{Entry, Key};
 use tokio::time::Instant;
 
 use crate::access::Access;

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::group::Update;
-use groupcache_group::operation::value_of;
+use groupcache_cluster::operation::{Update, value_of};
 use groupcache_member::cluster::MAX_KEYS;
 
 use crate::access::rules::Verb;

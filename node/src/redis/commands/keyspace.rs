@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::try_join_all;
-use groupcache_group::group::{GetError, Group};
+use groupcache_cluster::answer::GetError;
+use groupcache_group::group::Group;
 
 use crate::calls::CallError;
 use crate::calls::writes::Writer;

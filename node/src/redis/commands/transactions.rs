@@ -12,9 +12,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::future::Either;
-use groupcache_group::group::Update;
-use groupcache_group::value::Entry;
+use groupcache_cluster::operation::Update;
 use groupcache_key_value::program::{Decided, Program};
+use groupcache_store::value::Entry;
 
 use crate::calls::CallError;
 use crate::calls::writes::{self, Writer};

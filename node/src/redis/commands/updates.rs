@@ -1,10 +1,9 @@
 //! Read-modify-write commands: conditional writes, increments, and get-and-modify.
 
 use bytes::Bytes;
-use groupcache_group::group::{Expiry, Update};
-use groupcache_group::operation::{Action, AddError, Condition, value_of};
-use groupcache_group::value::Entry;
+use groupcache_cluster::operation::{Action, AddError, Condition, Expiry, Update, value_of};
 use groupcache_key_value::results::{Former, Returning};
+use groupcache_store::value::Entry;
 
 use crate::access::rules::Verb;
 use crate::calls::CallError;

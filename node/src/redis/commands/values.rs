@@ -7,12 +7,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::Either;
 use futures::stream::{self, StreamExt, TryStreamExt};
+use groupcache_cluster::answer::Answer;
 use groupcache_cluster::new_value::NewValue;
-use groupcache_group::group::{Answer, Expiry, Update};
-use groupcache_group::operation::{Condition, value_of};
-use groupcache_group::value::Outcome;
+use groupcache_cluster::operation::{Condition, Expiry, Update, value_of};
 use groupcache_member::cluster::MAX_KEYS;
 use groupcache_ports::outgoing::{SMALL_BYTES, SendPermit};
+use groupcache_store::value::Outcome;
 
 use crate::access::rules::Verb;
 use crate::calls::CallError;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use groupcache_group::peer::PurgeTarget;
-use groupcache_group::purges::Purge;
+use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::purges::Purge;
 
 /// A write of one key by a NOLOOP client.
 #[derive(Debug)]

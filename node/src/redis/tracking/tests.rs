@@ -1,12 +1,12 @@
 //! Tests that each client gets every invalidation that affects it.
 
+use groupcache_cluster::loader::{FnLoader, Loaded};
 use groupcache_cluster::loading::Loading;
-use groupcache_group::group::Settings;
+use groupcache_cluster::peer::NoPeers;
+use groupcache_cluster::settings::Settings;
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::Leases;
-use groupcache_group::loader::{FnLoader, Loaded};
-use groupcache_group::peer::NoPeers;
-use groupcache_group::value::Key;
+use groupcache_store::value::Key;
 use tokio::sync::broadcast::Sender;
 
 use super::*;

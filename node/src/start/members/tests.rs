@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use groupcache_group::view::View;
+use groupcache_cluster::view::View;
 use groupcache_member::agreement::Agreement;
 use groupcache_member::configuration::check;
 

@@ -8,8 +8,10 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use clap::ValueEnum;
-use groupcache_group::group::{Answer, Group, Origin, Settings};
-use groupcache_group::value::{Key, Outcome};
+use groupcache_cluster::answer::{Answer, Origin};
+use groupcache_cluster::settings::Settings;
+use groupcache_group::group::Group;
+use groupcache_store::value::{Key, Outcome};
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use groupcache_group::loader::{FnLoader, LoadError, LoadRequest, Loaded, Loader};
+use groupcache_cluster::loader::{FnLoader, LoadError, LoadRequest, Loaded, Loader};
 
 use crate::keys;
 

@@ -11,10 +11,11 @@ use std::time::{Duration, Instant as Wall};
 
 use anyhow::{Context, ensure};
 use futures::future::try_join_all;
+use groupcache_cluster::answer::{Origin, Source};
 use groupcache_cluster::loading::Loading;
+use groupcache_cluster::settings::Settings;
 use groupcache_control::configuration::to_wire;
-use groupcache_group::group::{Group, Origin, Settings, Source};
-use groupcache_group::value::{Key, Outcome};
+use groupcache_group::group::Group;
 use groupcache_member::config as member;
 use groupcache_member::peers::IdleTimeout;
 use groupcache_member::program::OwnGroups;
@@ -27,6 +28,7 @@ use groupcache_process::shutdown::Shutdown;
 use groupcache_proto::cluster::Configuration;
 use groupcache_ring::Member;
 use groupcache_ring::rendezvous::Ring;
+use groupcache_store::value::{Key, Outcome};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::ensure;
+use groupcache_cluster::answer::Origin;
+use groupcache_cluster::loader::{FnLoader, LoadError, LoadRequest, Loaded};
 use groupcache_cluster::loading::Loading;
-use groupcache_group::group::{Origin, Settings};
-use groupcache_group::loader::{FnLoader, LoadError, LoadRequest, Loaded};
-use groupcache_group::value::Key;
+use groupcache_cluster::settings::Settings;
 use groupcache_member::config as member;
 use groupcache_member::memory::{DEFAULT_GROUPS_PERCENT, Memory};
 use groupcache_member::program::OwnGroups;
@@ -17,6 +17,7 @@ use groupcache_node::start::config::Config;
 use groupcache_node::start::members::snapshot;
 use groupcache_process::shutdown::Shutdown;
 use groupcache_proto::cluster::Configuration;
+use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep};
 
 use crate::driver::{Ready, serve};

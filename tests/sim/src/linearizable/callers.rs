@@ -5,11 +5,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_group::value::Key;
 use groupcache_history::history::History;
 use groupcache_history::operation::{Call, Operation, Outcome, Reply, Value};
 use groupcache_history::workload::Usage;
 use groupcache_ring::hash::xxh64;
+use groupcache_store::value::Key;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 

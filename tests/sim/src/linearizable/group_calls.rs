@@ -4,14 +4,18 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use groupcache_cluster::answer::Origin;
+use groupcache_cluster::failure::{RemoveError, SetError};
 use groupcache_cluster::new_value::NewValue;
-use groupcache_group::group::{Expiry, Group, Origin, RemoveError, SetError, UpdateError};
-use groupcache_group::operation::{Action, Condition, ETag, Effect, Operation, parse_number, value_of};
-use groupcache_group::value::Key;
+use groupcache_cluster::operation::{
+    Action, Condition, ETag, Effect, Expiry, Operation, parse_number, value_of,
+};
+use groupcache_group::group::Group;
 use groupcache_history::operation::{Call, Reply, Value};
 use groupcache_key_value::program::Decided;
-use groupcache_key_value::results::{Applied, Former, Returning};
+use groupcache_key_value::results::{Applied, Former, Returning, UpdateError};
 use groupcache_ring::hash::xxh64;
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::linearizable::memory::PAGE_BYTES;

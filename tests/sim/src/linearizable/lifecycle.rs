@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use groupcache_group::view::View;
+use groupcache_cluster::view::View;
 use groupcache_ring::State;
 use tokio::time::{sleep, timeout};
 

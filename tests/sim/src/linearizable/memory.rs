@@ -1,6 +1,6 @@
 //! The limits of a full group, and the checks of its memory.
 
-use groupcache_group::group::Eviction;
+use groupcache_cluster::settings::Eviction;
 
 use crate::linearizable::cluster::Cluster;
 use crate::plan::FullGroup;

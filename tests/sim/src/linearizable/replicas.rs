@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::explanation::NotCached;
-use groupcache_group::value::Key;
+use groupcache_cluster::explanation::NotCached;
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::linearizable::callers::TIMEOUT;

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_cluster::answer::{GetError, Origin};
+use groupcache_cluster::loader::Loaded;
 use groupcache_cluster::new_value::NewValue;
-use groupcache_group::group::{self, GetError, Group, Origin};
-use groupcache_group::loader::Loaded;
-use groupcache_group::selector::Selector;
-use groupcache_group::value::Key;
+use groupcache_cluster::selector::Selector;
+use groupcache_group::group::{self, Group};
+use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep};
 
 use crate::calls::{Client, Failure, FillGuard, GetAnswer, GetResult};

@@ -5,11 +5,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_cluster::named::GroupName;
+use groupcache_cluster::peer::{self, Call, PeerError};
 use groupcache_group::handoff::{Page, PageRequest};
-use groupcache_group::named::GroupName;
-use groupcache_group::peer::{self, Call, PeerError};
-use groupcache_group::value::Entry;
 use groupcache_ring::{Snapshot, Version};
+use groupcache_store::value::Entry;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 

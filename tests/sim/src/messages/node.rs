@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_cluster::clock::Clock;
 use groupcache_cluster::loading::Loading;
-use groupcache_group::clock::Clock;
-use groupcache_group::group::{Group, Settings};
+use groupcache_cluster::settings::Settings;
+use groupcache_cluster::view::View;
+use groupcache_group::group::Group;
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::{Leases, heartbeats};
-use groupcache_group::view::View;
 use groupcache_ring::{Snapshot, Version};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;

@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
-use groupcache_group::peer::{Call, Request};
-use groupcache_group::value::Key;
+use groupcache_cluster::peer::{Call, Request};
+use groupcache_store::value::Key;
 use parking_lot::Mutex;
 
 /// The fetches and peeks that a process has sent.

@@ -1,9 +1,9 @@
 //! Checks how a node serves a peer's Get: what it waits for, and where the answer comes from (K6).
 
-use groupcache_group::group::Source;
-use groupcache_group::value::Key;
-use groupcache_group::view::Place;
+use groupcache_cluster::answer::Source;
+use groupcache_cluster::view::Place;
 use groupcache_ring::Version;
+use groupcache_store::value::Key;
 
 use crate::messages::node::Node;
 use crate::messages::outgoing::Forwarding;

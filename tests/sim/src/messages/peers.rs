@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
-use groupcache_group::clock::Clock;
+use groupcache_cluster::clock::Clock;
+use groupcache_cluster::peer::{self, Answer, Ask, Call, FetchManyRequest, FetchRequest, PeerError, Peers};
+use groupcache_cluster::view::Place;
 use groupcache_group::handoff::{Page, PageRequest};
-use groupcache_group::peer::{self, Answer, Ask, Call, FetchManyRequest, FetchRequest, PeerError, Peers};
-use groupcache_group::value::Key;
-use groupcache_group::view::Place;
 use groupcache_ring::{Member, Version};
+use groupcache_store::value::Key;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};

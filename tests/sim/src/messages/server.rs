@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_cluster::peer::{self, Answer, Call, FetchOutcome, FetchRequest, PeerError};
 use groupcache_group::handoff;
-use groupcache_group::peer::{self, Answer, Call, FetchOutcome, FetchRequest, PeerError};
-use groupcache_group::value::Key;
 use groupcache_ring::Version;
+use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep_until};
 
 use crate::messages::delivery::{Body, Reply, Request, Sent};

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::group::Source;
-use groupcache_group::selector::Selector;
-use groupcache_group::value::{Key, Outcome};
+use groupcache_cluster::answer::Source;
+use groupcache_cluster::selector::Selector;
 use groupcache_proto::cache::cache_service_client::CacheServiceClient;
 use groupcache_proto::cache::load_token_service_client::LoadTokenServiceClient;
 use groupcache_proto::cache::{
@@ -16,6 +15,7 @@ use groupcache_proto::cache::{
     KeyResult, NotFound, RemoveManyRequest, RemoveMatchingRequest, RemoveRequest, SetRequest,
     complete_load_request, get_or_load_response, get_response, key_result,
 };
+use groupcache_store::value::{Key, Outcome};
 use http::Uri;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;

@@ -3,11 +3,11 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use groupcache_cluster::clock::Clock;
 use groupcache_cluster::loading::Loading;
-use groupcache_group::clock::Clock;
+use groupcache_cluster::peer::Peers;
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::{Leases, heartbeats, predecessor};
-use groupcache_group::peer::Peers;
 use groupcache_member::cluster;
 use groupcache_member::cluster::control::Control;
 use groupcache_member::control::NodeControl;

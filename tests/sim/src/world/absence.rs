@@ -2,7 +2,7 @@
 //!
 //! Random faults seldom overlap in this way, and with their few keys a later Remove soon hides one that a node missed.
 
-use groupcache_group::simulation::Rule;
+use groupcache_cluster::simulation::Rule;
 
 use crate::faults::{Fault, Link};
 use crate::network::Network;

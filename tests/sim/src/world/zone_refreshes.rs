@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use groupcache_group::group::Source;
+use groupcache_cluster::answer::Source;
 use groupcache_ring::zones::ZonedRing;
 
 use crate::checker::RecordedAnswer;

@@ -8,7 +8,7 @@ mod process;
 
 use std::time::Duration;
 
-use groupcache_group::simulation;
+use groupcache_cluster::simulation;
 use groupcache_sim::rng::SeededRng;
 
 use self::kubernetes::Kubernetes;

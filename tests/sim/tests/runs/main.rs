@@ -8,7 +8,7 @@ mod wire;
 mod writes;
 mod zones;
 
-use groupcache_group::simulation::Rule;
+use groupcache_cluster::simulation::Rule;
 use groupcache_sim::world::{Options, Outcome};
 use groupcache_sim::{messages, mutations};
 

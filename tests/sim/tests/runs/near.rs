@@ -1,6 +1,6 @@
 //! P13: the real Rust client with a leased near cache, over the real transport.
 
-use groupcache_group::simulation::Rule;
+use groupcache_cluster::simulation::Rule;
 use groupcache_sim::plan::NearMutation;
 use groupcache_sim::world::Options;
 use groupcache_sim::{mutations, wire};

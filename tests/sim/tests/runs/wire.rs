@@ -1,6 +1,6 @@
 //! The same guarantees over the real transport.
 
-use groupcache_group::simulation::Rule;
+use groupcache_cluster::simulation::Rule;
 use groupcache_sim::world::Options;
 use groupcache_sim::{mutations, wire};
 

@@ -1,6 +1,6 @@
 //! The checker detects forwarded requests and deadlocks in clusters with zones.
 
-use groupcache_group::simulation::Rule;
+use groupcache_cluster::simulation::Rule;
 use groupcache_sim::checker::Violation;
 use groupcache_sim::messages;
 use groupcache_sim::plan::Plan;

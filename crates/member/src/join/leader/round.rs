@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use crate::join::gossip::process::Process;
 use futures::future::join_all;
+use groupcache_cluster::view::JOINED_RING_PREFIX;
 use groupcache_control::leader::{self as election, has_majority_of, missing_electors};
 use groupcache_control::ledger::chain;
 use groupcache_control::ledger::recovery::recovered;
 use groupcache_control::ledger::settle::SettleInput;
 use groupcache_control::ledger::{Ledger, LedgerError, ObservedVersions, Seal};
 use groupcache_control::step::{Step, StepInput, step};
-use groupcache_group::view::JOINED_RING_PREFIX;
 use groupcache_proto::cluster::{FollowRequest, SignedSnapshot};
 use groupcache_proto::convert;
 use groupcache_ring::{Member, Snapshot, Version};

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use futures::StreamExt;
 use futures::channel::mpsc::UnboundedSender;
 use futures::stream::{BoxStream, SelectAll};
-use groupcache_group::caller::{CallerLoader, GetterResult, LoadProgress};
+use groupcache_cluster::caller::{CallerLoader, GetterResult, LoadProgress};
 use groupcache_proto::cluster::{self as wire, relay_request, relay_response};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use futures::future::{BoxFuture, join_all};
-use groupcache_group::loader::{LoadRequest, Loaded, SourceAnswer};
-use groupcache_group::metadata::Metadata;
+use groupcache_cluster::loader::{LoadRequest, Loaded, SourceAnswer};
 use groupcache_member::configuration::LoaderSettings;
+use groupcache_store::metadata::Metadata;
 use http::Method;
 use tokio::time::{sleep, timeout};
 

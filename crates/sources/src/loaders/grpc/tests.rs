@@ -8,7 +8,7 @@ use crate::loaders::guard::tests::load_many;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures::future::join_all;
-use groupcache_group::loader::{LoadError, Loader};
+use groupcache_cluster::loader::{LoadError, Loader};
 use groupcache_member::configuration::LoaderSettings;
 use groupcache_memory::account::MemoryAccount;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -3,11 +3,11 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures::future::join_all;
-use groupcache_group::loader::{FnLoader, Loaded};
-use groupcache_group::value::Key;
+use groupcache_cluster::loader::{FnLoader, Loaded};
 use groupcache_member::configuration::{BreakerSettings, LoaderKind};
 use groupcache_process::exposition;
 use groupcache_settings::credentials::Credentials;
+use groupcache_store::value::Key;
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use groupcache_group::metadata::Metadata;
+use groupcache_store::metadata::Metadata;
 use http::header::{CONTENT_TYPE, ETAG, LAST_MODIFIED};
 use http::{HeaderMap, StatusCode};
 

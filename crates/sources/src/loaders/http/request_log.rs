@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 
-use groupcache_group::value::Key;
+use groupcache_store::value::Key;
 use http::StatusCode;
 use parking_lot::Mutex;
 

@@ -3,8 +3,10 @@
 use std::sync::atomic::AtomicU64;
 
 use futures::future::join_all;
-use groupcache_group::group::{AbandonedLoads, Group, Origin, Settings};
-use groupcache_group::loader::{FnLoader, LoadRequest, Loaded};
+use groupcache_cluster::answer::Origin;
+use groupcache_cluster::loader::{FnLoader, LoadRequest, Loaded};
+use groupcache_cluster::settings::{AbandonedLoads, Settings};
+use groupcache_group::group::Group;
 use groupcache_member::configuration::LoaderSettings;
 use groupcache_ring::hash::xxh64;
 use parking_lot::Mutex;

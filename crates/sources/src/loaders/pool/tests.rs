@@ -4,10 +4,10 @@ use std::io;
 use std::path::PathBuf;
 
 use futures::future::BoxFuture;
-use groupcache_group::loader::{LoadError, LoadRequest, Loaded, SourceAnswer};
-use groupcache_group::metadata::Metadata;
-use groupcache_group::value::Key;
+use groupcache_cluster::loader::{LoadError, LoadRequest, Loaded, SourceAnswer};
 use groupcache_member::configuration::LoaderSettings;
+use groupcache_store::metadata::Metadata;
+use groupcache_store::value::Key;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

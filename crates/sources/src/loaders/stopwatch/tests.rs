@@ -1,7 +1,7 @@
 //! Tests guards whose loads wait for memory or for each other, with a paused clock.
 
 use futures::future::join_all;
-use groupcache_group::loader::{FnLoader, LoadError, LoadManyRequest, LoadRequest, Loaded};
+use groupcache_cluster::loader::{FnLoader, LoadError, LoadManyRequest, LoadRequest, Loaded};
 use tokio::time::sleep;
 
 use super::*;

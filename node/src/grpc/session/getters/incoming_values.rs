@@ -5,7 +5,7 @@ use std::task::{Context, Poll};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use groupcache_group::loader::LoadError;
+use groupcache_cluster::loader::LoadError;
 use groupcache_memory::budget::{GroupId, Reservation};
 use groupcache_memory::refusals::{Reason, Refusals};
 

@@ -13,11 +13,11 @@ use groupcache_control::report::{self, Report};
 use groupcache_control::roster::RosterTimers;
 use groupcache_control::scale_down::ScaleDown;
 use groupcache_control::step::{StepInput, step};
-use groupcache_group::value::Key;
 use groupcache_proto::cluster::Configuration;
 use groupcache_ring::Snapshot;
 use groupcache_sim::plan::Plan;
 use groupcache_sim::snapshot::configuration;
+use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep};
 
 use super::process::{Network, Process};
