@@ -246,7 +246,7 @@ pub enum Command {
 
 /// The arguments of the load generator.
 #[derive(Debug, clap::Args)]
-#[command(group = ArgGroup::new("end").args(["duration", "gets", "until_signal", "once", "cold_key"]))]
+#[command(group = ArgGroup::new("end").args(["duration", "gets", "until_signal", "warm", "cold_key"]))]
 #[command(group = ArgGroup::new("source").args(["keys_file", "keys_from", "key_pattern", "cold_key"]))]
 pub struct LoadArgs {
     /// The group's name.
@@ -264,9 +264,9 @@ pub struct LoadArgs {
     /// Run until SIGINT or SIGTERM.
     #[arg(long)]
     pub(crate) until_signal: bool,
-    /// Get each key once, in order, and then stop. This warms a cache.
-    #[arg(long, conflicts_with_all = ["zipf", "seed"])]
-    pub(crate) once: bool,
+    /// Warm a cache: get each key once, then stop. The most popular key is loaded last, so that it is evicted last.
+    #[arg(long, conflicts_with_all = ["zipf", "seed", "in_turn"])]
+    pub(crate) warm: bool,
     /// Simulate a cache stampede: send --concurrent simultaneous Gets of this key, then stop.
     #[arg(long, value_name = "KEY")]
     pub(crate) cold_key: Option<String>,
@@ -283,7 +283,7 @@ pub struct LoadArgs {
     /// Generate keys from a pattern in which {} is replaced by 0, 1, and so on. Defaults to key-{}.
     #[arg(long, value_name = "PATTERN")]
     pub(crate) key_pattern: Option<String>,
-    /// Number of distinct keys. Defaults to 10000, or with --once to all keys of the file.
+    /// Number of distinct keys. Defaults to 10000, or with --warm to all keys of the file.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     pub(crate) keys: Option<u32>,
     /// Exponent of the Zipf distribution that keys are drawn from. 0 gives a uniform distribution.

@@ -59,11 +59,14 @@ pub(crate) struct Reply<T> {
     pub(crate) answer: Result<T, NodeError>,
 }
 
-const NOT_OFFERED: &str = "it is not the data port of a node, or a proxy does not allow this call";
+const NOT_OFFERED: &str =
+    "its release lacks this call, it is not the data port of a node, or a proxy does not allow the call";
 
 /// Why a node did not respond.
 pub(crate) struct NodeError {
     pub(crate) message: String,
+    /// True if it does not offer the call, so that another attempt would fail, too.
+    pub(crate) lacks_call: bool,
 }
 
 impl<'a> Fanout<'a> {
@@ -167,7 +170,10 @@ impl<'a> Fanout<'a> {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) => status,
                 Err(_) => {
-                    return Err(NodeError { message: format!("no answer within {time_limit:?}") });
+                    return Err(NodeError {
+                        message: format!("no answer within {time_limit:?}"),
+                        lacks_call: false,
+                    });
                 }
             };
             if !is_blocked(&status) || !self.retries.pause().await {
@@ -177,13 +183,17 @@ impl<'a> Fanout<'a> {
     }
 
     fn node_error(&self, status: &Status) -> NodeError {
+        let lacks_call = status.code() == Code::Unimplemented;
         let message = match status.source() {
             Some(source) => root_cause(source),
-            None if status.code() == Code::Unimplemented => NOT_OFFERED.to_owned(),
+            None if lacks_call => NOT_OFFERED.to_owned(),
             None if status.code() == Code::Unauthenticated => format!("{}{TOKEN_HINT}", status.message()),
             None => status.message().to_owned(),
         };
-        NodeError { message: format!("{message}{}", self.shared.hint(&message).unwrap_or_default()) }
+        NodeError {
+            message: format!("{message}{}", self.shared.hint(&message).unwrap_or_default()),
+            lacks_call,
+        }
     }
 }
 

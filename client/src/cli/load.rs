@@ -50,7 +50,7 @@ pub(crate) async fn load(shared: &SharedArgs, load: &LoadArgs) -> anyhow::Result
     if !client.wait_for_all(CONNECT_TIMEOUT).await {
         writeln!(stderr(), "not every address is connected; continuing with {:?}", client.addresses())?;
     }
-    if load.once {
+    if load.warm {
         ensure_loadable(shared, &load.group).await?;
     }
 
@@ -58,7 +58,7 @@ pub(crate) async fn load(shared: &SharedArgs, load: &LoadArgs) -> anyhow::Result
     let live = Arc::new(LiveCounters::default());
     let budget = Arc::new(AtomicU64::new(match load.cold_key {
         Some(_) => u64::from(load.concurrent),
-        None if load.once => keys.count(),
+        None if load.warm => keys.count(),
         None => load.gets.unwrap_or(u64::MAX),
     }));
     let rate_limiter = load.rate.map(|rate| Arc::new(RateLimiter::new(rate)));
@@ -69,7 +69,7 @@ pub(crate) async fn load(shared: &SharedArgs, load: &LoadArgs) -> anyhow::Result
         let caller = Caller {
             client: client.clone(),
             group: load.group.clone(),
-            keys: if load.in_turn || load.once { keys.in_turn() } else { keys.random(seed) },
+            keys: if load.in_turn || load.warm { keys.in_turn() } else { keys.random(seed) },
             batch: u64::from(load.batch),
             rate_limiter: rate_limiter.clone(),
             live: live.clone(),
@@ -104,7 +104,7 @@ pub(crate) async fn load(shared: &SharedArgs, load: &LoadArgs) -> anyhow::Result
     }
     if summary.record.found == 0 && summary.record.not_found > 0 {
         ensure_loadable(shared, &load.group).await?;
-        if load.once {
+        if load.warm {
             bail!("nothing was loaded into group {}: none of the keys has a value", load.group);
         }
     }

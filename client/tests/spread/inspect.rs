@@ -222,7 +222,7 @@ async fn unresponsive_nodes_and_addresses_without_the_service_are_listed() {
             "{text}"
         );
         let (code, text) = run(&nodes, "", &format!("{command} --deadline 60s"));
-        assert!(text.contains(&other[0]) && text.contains("a proxy does not allow this call"), "{text}");
+        assert!(text.contains(&other[0]) && text.contains("a proxy does not allow the call"), "{text}");
         assert_eq!(code, 1, "{text}");
     }
 }

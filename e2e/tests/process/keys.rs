@@ -57,7 +57,7 @@ fn check_any_bytes_survive(nodes: &Nodes) -> Result<()> {
     let one = output(address, r"keys old --prefix 3-\xff --escaped", None)?;
     ensure!(one.starts_with("3-\\xff\t3B\t") && one.ends_with("min\n") && one.lines().count() == 1, "{one}");
 
-    output(address, "load --group new --keys-file - --once", Some(&listing))?;
+    output(address, "load --group new --keys-file - --warm", Some(&listing))?;
     for key in keys {
         let cached_only = "Cache-Control: only-if-cached\r\n";
         let response = http::Call::begin("GET", nodes.data()[0], &path("new", key), cached_only)?.finish()?;
@@ -67,8 +67,8 @@ fn check_any_bytes_survive(nodes: &Nodes) -> Result<()> {
 }
 
 fn check_order_and_sums(address: &str) -> Result<()> {
-    output(address, "load --group old --key-pattern 900-user:{} --keys 30 --once", None)?;
-    output(address, "load --group old --key-pattern 900-item:{} --keys 10 --once", None)?;
+    output(address, "load --group old --key-pattern 900-user:{} --keys 30 --warm", None)?;
+    output(address, "load --group old --key-pattern 900-item:{} --keys 10 --warm", None)?;
     output(address, "load --group old --key-pattern 900-user:7 --keys 1 --gets 50 --callers 1", None)?;
     let report: Value =
         serde_json::from_str(&output(address, "keys old --prefix 900- --output json", None)?)?;
@@ -108,7 +108,7 @@ fn check_hints(address: &str, group: &str) -> Result<()> {
     let listing = output(address, &format!("keys {group}"), None)?;
     ensure!(listing == "cache:user:7\t3B\tnever\n", "{listing}");
 
-    for flag in ["--once", "--gets=3"] {
+    for flag in ["--warm", "--gets=3"] {
         let loaded = ctl(address, &format!("load --group {group} --keys-file - {flag}"), Some("user:7"))?;
         ensure!(!loaded.success && loaded.stderr.contains("cannot load keys into group"), "{loaded:?}");
     }
@@ -206,7 +206,7 @@ fn every_key_is_listed_once_during_a_rollout() {
     rollout::run("keys_rollout", settings::number("KEYS").unwrap_or(10_000)).unwrap();
 }
 
-/// Catches: warming that loads only a part of the keys.
+/// Catches: warming in an order in which the most used keys are evicted first.
 #[test]
 fn a_warmed_cluster_starts_with_the_hit_ratio_of_the_old_one() {
     warming::run("keys_warming", 1).unwrap();

@@ -143,9 +143,6 @@ pub struct GroupStatus {
     /// Gets from other nodes.
     #[prost(uint64, tag = "12")]
     pub peer_gets: u64,
-    /// The last loaded value that was too large to cache. Absent: there was none.
-    #[prost(message, optional, tag = "24")]
-    pub last_oversize: ::core::option::Option<OversizeValue>,
     /// The change feeds that invalidate its entries.
     #[prost(message, repeated, tag = "13")]
     pub feeds: ::prost::alloc::vec::Vec<FeedStatus>,
@@ -164,6 +161,9 @@ pub struct GroupStatus {
     /// Absent unless it has an auditPercent.
     #[prost(message, optional, tag = "18")]
     pub audit: ::core::option::Option<AuditStatus>,
+    /// The last loaded value that was too large to cache. Absent: there was none.
+    #[prost(message, optional, tag = "19")]
+    pub last_oversize: ::core::option::Option<OversizeValue>,
 }
 /// AuditStatus is what the audit of a group has found at one node.
 #[derive(Clone, PartialEq, ::prost::Message)]

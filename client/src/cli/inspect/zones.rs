@@ -87,9 +87,9 @@ mod tests {
             members.push(Member { name: format!("n{index}"), zone: (*zone).to_owned(), ..Member::default() });
         }
         let groups = vec![GroupStatus { zone_copies: true, ..GroupStatus::default() }];
-        let older_release = StatusResponse { members: vec![Member::default()], ..StatusResponse::default() };
+        let without_zones = StatusResponse { members: vec![Member::default()], ..StatusResponse::default() };
         let node = StatusResponse { members, groups, zone: "flag".to_owned(), ..StatusResponse::default() };
-        missing_zones(&[older_release, node])
+        missing_zones(&[without_zones, node])
     }
 
     #[test]

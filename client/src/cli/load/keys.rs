@@ -17,7 +17,7 @@ const GENERATED_NAMES: [&str; 2] = ["CJK UNIFIED IDEOGRAPH-", "HANGUL SYLLABLE "
 
 const DEFAULT_KEYS: usize = 10_000;
 
-/// The keys of a load, the most popular first.
+/// The keys of a load, the most popular first, except for warming.
 #[derive(Debug)]
 pub(crate) struct Keys {
     keys: Vec<Bytes>,
@@ -38,10 +38,10 @@ impl Keys {
     pub(crate) fn new(load: &LoadArgs) -> anyhow::Result<Keys> {
         let limit = match load.keys {
             Some(keys) => keys as usize,
-            None if load.once && load.keys_file.is_some() => usize::MAX,
+            None if load.warm && load.keys_file.is_some() => usize::MAX,
             None => DEFAULT_KEYS,
         };
-        let keys = if let Some(key) = &load.cold_key {
+        let mut keys = if let Some(key) = &load.cold_key {
             vec![Bytes::from(key.clone())]
         } else if let Some(file) = &load.keys_file {
             let text = read(file).with_context(|| format!("cannot read {}", file.display()))?;
@@ -53,6 +53,10 @@ impl Keys {
             (0..limit).map(|n| Bytes::from(pattern.replace("{}", &n.to_string()))).collect()
         };
         ensure!(!keys.is_empty(), "there are no keys");
+        if load.warm {
+            // A full cache evicts unread entries in the order of their loads.
+            keys.reverse();
+        }
         Ok(Keys { cumulative: cumulative(keys.len(), load.zipf), keys, position: AtomicUsize::new(0) })
     }
 

@@ -56,15 +56,15 @@ fn list_repeatedly(address: &str, group: &str, keys: u64, is_over: &AtomicBool) 
         thread::sleep(PAUSE);
     }
     let stayed = list(address, group, keys)?;
-    let count = stayed.iter().filter(|is_listed| **is_listed).count() as u64;
-    // A handoff may lose 1 %.
-    let required = if group == "items" { keys * 99 / 100 } else { keys };
-    ensure!(count >= required, "{count} of {keys} keys of {group} are listed after the rollout");
     for (number, listing) in listings.iter().enumerate() {
         let missing =
             listing.iter().zip(&stayed).filter(|(is_listed, stays)| **stays && !**is_listed).count();
         ensure!(missing == 0, "listing {number} of {group} lacks {missing} keys that stayed cached");
     }
+    let count = stayed.iter().filter(|is_listed| **is_listed).count() as u64;
+    // A handoff may lose 1 %.
+    let required = if group == "items" { keys * 99 / 100 } else { keys };
+    ensure!(count >= required, "{count} of {keys} keys of {group} are listed after the rollout");
     Ok(listings.len())
 }
 
@@ -74,7 +74,10 @@ fn roll(nodes: &mut Nodes) -> Result<()> {
         nodes.nodes[index].wait_ready()?;
     }
     wait_for_owners(nodes, 3, &[0, 1, 2])?;
-    nodes.stop(0)?;
+    // The handoff of a million entries may take longer than `Nodes::stop` waits.
+    let process = nodes.nodes[0].process()?;
+    process.signal("TERM")?;
+    process.wait(LIMIT)?;
     wait_for_owners(nodes, 2, &[1, 2]).map(drop)
 }
 

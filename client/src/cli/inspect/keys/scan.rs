@@ -109,7 +109,7 @@ pub(super) async fn list(first: &Fanout<'_>, group: &str, prefix: Bytes) -> anyh
             last_progress = Instant::now();
         } else if missing.is_empty() {
             break Vec::new();
-        } else if last_progress.elapsed() >= fanout.time_limit() || all_run_older_release(&missing, &round) {
+        } else if last_progress.elapsed() >= fanout.time_limit() || all_lack_the_call(&missing, &round) {
             break describe_missing(&missing, &round);
         }
         if began.elapsed() >= MAX_WAIT && is_moving {
@@ -138,8 +138,8 @@ fn missing_members<'a>(members: &'a BTreeSet<String>, round: &NodeResponses<Visi
 }
 
 /// It is no use to wait for such nodes.
-fn all_run_older_release(missing: &[&str], round: &NodeResponses<Visit>) -> bool {
-    round.failures.iter().filter(|(_, failure)| failure.is_old).count() >= missing.len()
+fn all_lack_the_call(missing: &[&str], round: &NodeResponses<Visit>) -> bool {
+    round.failures.iter().filter(|(_, failure)| failure.lacks_call).count() >= missing.len()
 }
 
 fn describe_missing(missing: &[&str], round: &NodeResponses<Visit>) -> Vec<String> {
@@ -170,7 +170,7 @@ impl Scanner {
             let page = self.page(fanout, channel, cursor).await?;
             if page.node != node {
                 let message = "it leads to several nodes; list their own addresses in --address".to_owned();
-                return Err(NodeError { message, is_old: false });
+                return Err(NodeError { message, lacks_call: false });
             }
             if page.revision != revision {
                 return Ok(Visit { node, members: page.members, result: ScanResult::Changed });
