@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
+use axum::routing::any_service;
 use groupcache_client::client::{Client, SetOptions};
 use groupcache_node::access::Access;
 use groupcache_node::calls::Calls;
@@ -18,6 +18,7 @@ use groupcache_proto::cache::{
     SetRequest, UpdateRequest,
 };
 use tonic::Code;
+use tonic::service::Routes;
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Channel, Server};
 
@@ -166,7 +167,8 @@ async fn only_a_first_attempt_of_remove_many_or_flush_clears_a_source_version() 
 async fn client_without_session(node: &Node) -> Client {
     let calls = Calls::new(Arc::clone(node.groups()), Incoming::new(1 << 20), Access::open());
     let (endpoints, _) = endpoints::data(&calls, Arc::new(StubControl), &Arc::default()).unwrap();
-    let allowed = Router::new().route_service("/groupcache.v1.CacheService/{method}", endpoints.router);
+    let unimplemented = Routes::default().into_axum_router();
+    let allowed = unimplemented.route("/groupcache.v1.CacheService/{method}", any_service(endpoints.router));
     let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
     let address = incoming.local_addr().unwrap().to_string();
     tokio::spawn(Server::builder().add_routes(allowed.into()).serve_with_incoming(incoming));

@@ -79,7 +79,9 @@ async fn a_member_that_cannot_be_listed_is_named_and_fails_the_command() {
     let new = start("a", &[("1", ["one", "two"])]).await;
     let stub = Stub::start(Reply::Value);
     let old = stub.address().to_string();
-    let advice = format!("{old}: its release lacks this call");
+    let advice = format!(
+        "{old}: its release lacks this call, it is not the data port of a node, or a proxy does not allow the call\n"
+    );
     assert_eq!(keys(&[&old], "60s").await, (1, String::new(), format!("groupcachectl: {advice}")));
 
     let gaps = format!("keys may be missing: no answer from b\nkeys may be missing: {advice}");

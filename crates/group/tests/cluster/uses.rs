@@ -14,6 +14,7 @@ use crate::predictions::skewed;
 
 const NODES: usize = 3;
 const READS: usize = 6_000;
+const VALUE: &[u8] = &[0; 8_000];
 
 async fn start(count: usize, max_keys: u64) -> Cluster {
     Cluster::with_settings(count, Settings { max_keys: Some(max_keys), ..settings() }).await
@@ -32,7 +33,7 @@ async fn get_and_set(cluster: &Cluster) -> f64 {
         if group.get_without_loading(key.clone(), default_deadline()).await.unwrap().is_some() {
             hits += 1;
         } else {
-            group.set(key, Bytes::from("value"), default_deadline()).await.unwrap();
+            group.set(key, Bytes::from(VALUE), default_deadline()).await.unwrap();
         }
     }
     let stats: Vec<_> = (0..cluster.nodes.len()).map(|at| cluster.group(at).stats()).collect();
@@ -66,7 +67,8 @@ async fn the_gain_of_more_memory_is_predicted_for_get_and_set() {
     let mut real = Vec::new();
     let mut predicted = Vec::new();
     for factor in MEMORY_FACTORS {
-        let cluster = start(1, (200.0 * factor) as u64).await;
+        let max_bytes = (f64::from(2 << 20) * factor) as u64;
+        let cluster = Cluster::with_settings(1, Settings { max_bytes, ..settings() }).await;
         real.push(get_and_set(&cluster).await);
         if factor == 1.0 {
             predicted.extend(cluster.read_through(0).prediction().total.hit_ratios().unwrap());

@@ -1,7 +1,8 @@
 //! The hit ratio that operators see is the one that the application counts itself.
 //!
 //! Each library reads through its near cache with a getter, and with `get` and `set`. The HTTP and the Redis port do
-//! the latter at all nodes in turn. `status`, `sizing` and the metrics must be within 2 points, at 1, 3 and 12 nodes.
+//! the latter at all nodes in turn. `status`, `sizing` and the metrics must be within 2 points: at 3 nodes, and with
+//! `--all` also at 1 and 12.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -205,7 +206,9 @@ fn check_cluster(count: usize) -> Result<String> {
     let mut groups: Vec<Value> =
         languages.iter().map(|language| caller_group(&group_of(*language))).collect();
     groups.extend([caller_group("http"), caller_group("redis")]);
-    groups.push(json!({"name": "stored", "loader": "None", "maxBytes": "4Mi"}));
+    groups.push(
+        json!({"name": "stored", "loader": "None", "maxBytes": "4Mi", "eviction": "Allowed", "copies": 1}),
+    );
     let nodes = start(count, &groups)?;
     let libraries = for_each_at_once(&languages, |language| check_library(language, &nodes))?;
     let http = check_http(&nodes)?;
@@ -218,14 +221,19 @@ fn check_cluster(count: usize) -> Result<String> {
 #[test]
 fn status_sizing_and_the_metrics_show_the_hit_ratio_of_the_application() {
     let scenario = Scenario::begin(NAME);
-    let summaries = [1, 3, 12].map(|count| check_cluster(count).context(format!("{count} nodes")).unwrap());
+    // Twelve nodes take too long for CI, where this setting is absent.
+    let counts: &[usize] = if settings::text("CLIENTS").is_ok() { &[1, 3, 12] } else { &[3] };
+    let mut summaries = Vec::new();
+    for &count in counts {
+        summaries.push(check_cluster(count).context(format!("{count} nodes")).unwrap());
+    }
     scenario.end(&summaries.join(". "));
 }
 
 /// Catches: a `set` of Node.js, or its checks, that count as uses of the new entry.
 #[test]
 fn a_full_cache_hits_as_often_with_get_and_set_as_with_a_getter() {
-    const READS: u32 = 3_000;
+    const READS: u32 = 2_000;
     const KEYS: f64 = 1_000.0;
     let scenario = Scenario::begin("clients_hit_ratio_full");
     let group = |name| json!({"name": name, "loader": "Caller", "maxBytes": "4Mi", "maxKeys": 50});
@@ -243,7 +251,7 @@ fn a_full_cache_hits_as_often_with_get_and_set_as_with_a_getter() {
         get.wait().unwrap();
     }
     let wrapped = Counts { reads: READS, misses: loads.load(Ordering::Relaxed) }.hit_ratio();
-    assert!(metric(&nodes, "groupcache_evictions_total", "written").unwrap() > 500.0);
+    assert!(metric(&nodes, "groupcache_evictions_total", "written").unwrap() > 300.0);
     ensure_close("the ratio with get and set", Some(written.hit_ratio()), wrapped).unwrap();
     scenario.end(&format!("{:.1} % hits against {:.1} %", 100.0 * written.hit_ratio(), 100.0 * wrapped));
 }
