@@ -24,6 +24,10 @@ use crate::cli::inspect::responses::{MAX_ANSWER_BYTES, NodeResponses};
 /// The pause between two rounds while entries move, or a member does not answer.
 const PAUSE: Duration = Duration::from_millis(500);
 
+/// The least wait for a member that has answered before. One that stops stays a member until its lease has expired, and
+/// the others may lose theirs meanwhile.
+const DEPARTURE_WAIT: Duration = Duration::from_secs(20);
+
 /// How long entries may keep moving. A rollout of a large cluster has quiet moments sooner.
 const MAX_WAIT: Duration = Duration::from_secs(15 * 60);
 
@@ -96,6 +100,7 @@ pub(super) async fn list(first: &Fanout<'_>, group: &str, prefix: Bytes) -> anyh
         round = scanner.round(first).await.require_any()?;
     }
     let mut members = BTreeSet::new();
+    let mut has_answered = BTreeSet::new();
     let mut last_progress = began;
     let mut has_told = false;
     let gaps = loop {
@@ -105,11 +110,16 @@ pub(super) async fn list(first: &Fanout<'_>, group: &str, prefix: Bytes) -> anyh
         let has_result = |result| round.answers.iter().any(|visit| visit.result == result);
         let is_moving = has_result(ScanResult::Changed);
         let missing = missing_members(&members, &round);
+        has_answered.extend(round.answers.iter().map(|visit| visit.node.clone()));
+        let mut wait = fanout.time_limit();
+        if missing.iter().any(|member| has_answered.contains(*member)) {
+            wait = wait.max(DEPARTURE_WAIT);
+        }
         if is_moving || has_result(ScanResult::Scanned) {
             last_progress = Instant::now();
         } else if missing.is_empty() {
             break Vec::new();
-        } else if last_progress.elapsed() >= fanout.time_limit() || all_lack_the_call(&missing, &round) {
+        } else if last_progress.elapsed() >= wait || all_lack_the_call(&missing, &round) {
             break describe_missing(&missing, &round);
         }
         if began.elapsed() >= MAX_WAIT && is_moving {
