@@ -14,7 +14,7 @@ use groupcache_store::value::Entry;
 use thiserror::Error;
 use tokio::time::{Instant, timeout_at};
 
-use crate::answer;
+use crate::answer::Answer;
 use crate::caller::{TokenError, TokenRequest};
 use crate::handoff::{Page, PageRequest};
 use crate::named::GroupName;
@@ -39,7 +39,7 @@ macro_rules! requests {
 
         /// The answer to the [`Request`] of the same name.
         #[derive(Clone, Debug)]
-        pub enum Answer { $($(#[$doc])* $name($answer),)* }
+        pub enum PeerAnswer { $($(#[$doc])* $name($answer),)* }
 
         impl Request {
             /// The name of the request in metrics.
@@ -56,12 +56,12 @@ macro_rules! requests {
                 Request::$name(self)
             }
 
-            fn answer(answer: Answer) -> Option<$answer> {
-                if let Answer::$name(answer) = answer { Some(answer) } else { None }
+            fn answer(answer: PeerAnswer) -> Option<$answer> {
+                if let PeerAnswer::$name(answer) = answer { Some(answer) } else { None }
             }
 
-            fn into_answer(answer: $answer) -> Answer {
-                Answer::$name(answer)
+            fn into_answer(answer: $answer) -> PeerAnswer {
+                PeerAnswer::$name(answer)
             }
         })*
     };
@@ -75,7 +75,7 @@ requests! {
     FetchMany(FetchManyRequest) -> Vec<FetchOutcome>, "fetch_many";
     /// The hits among several keys, in their order. The receiver answers at once and loads nothing. There are fewer
     /// answers than keys if their values exceed the limit, or if the receiver cannot serve them now.
-    FetchCached(FetchCachedRequest) -> Vec<Option<answer::Answer>>, "fetch_cached";
+    FetchCached(FetchCachedRequest) -> Vec<Option<Answer>>, "fetch_cached";
     /// Drops keys and opens their windows.
     Purge(PurgeRequest) -> PurgeAck, "purge";
     /// Asks whether clients still have copies of what a Remove has purged (N4). It changes nothing.
@@ -122,15 +122,19 @@ impl Request {
     }
 }
 
-impl Answer {
+impl PeerAnswer {
     /// The entries in the answer. Their times are by the sender's clock.
     pub fn entries_mut(&mut self) -> Vec<&mut Entry> {
         match self {
-            Answer::Fetch(outcome) => outcome.entry_mut().into_iter().collect(),
-            Answer::FetchMany(outcomes) => outcomes.iter_mut().filter_map(FetchOutcome::entry_mut).collect(),
-            Answer::FetchCached(hits) => hits.iter_mut().flatten().map(|hit| &mut hit.entry).collect(),
-            Answer::Peek(entry) => entry.iter_mut().map(|item| &mut item.entry).collect(),
-            Answer::PeekMany(entries) => entries.iter_mut().flatten().map(|item| &mut item.entry).collect(),
+            PeerAnswer::Fetch(outcome) => outcome.entry_mut().into_iter().collect(),
+            PeerAnswer::FetchMany(outcomes) => {
+                outcomes.iter_mut().filter_map(FetchOutcome::entry_mut).collect()
+            }
+            PeerAnswer::FetchCached(hits) => hits.iter_mut().flatten().map(|hit| &mut hit.entry).collect(),
+            PeerAnswer::Peek(entry) => entry.iter_mut().map(|item| &mut item.entry).collect(),
+            PeerAnswer::PeekMany(entries) => {
+                entries.iter_mut().flatten().map(|item| &mut item.entry).collect()
+            }
             _ => Vec::new(),
         }
     }
@@ -145,24 +149,24 @@ pub trait Ask {
     fn into_request(self) -> Request;
 
     /// The answer to such a request; `None` if it is the answer to another one.
-    fn answer(answer: Answer) -> Option<Self::Answer>;
+    fn answer(answer: PeerAnswer) -> Option<Self::Answer>;
 
-    /// Wraps the response in the [`Answer`] enum.
-    fn into_answer(answer: Self::Answer) -> Answer;
+    /// Wraps the response in the [`PeerAnswer`] enum.
+    fn into_answer(answer: Self::Answer) -> PeerAnswer;
 }
 
 impl Ask for Request {
-    type Answer = Answer;
+    type Answer = PeerAnswer;
 
     fn into_request(self) -> Request {
         self
     }
 
-    fn answer(answer: Answer) -> Option<Answer> {
+    fn answer(answer: PeerAnswer) -> Option<PeerAnswer> {
         Some(answer)
     }
 
-    fn into_answer(answer: Answer) -> Answer {
+    fn into_answer(answer: PeerAnswer) -> PeerAnswer {
         answer
     }
 }
@@ -197,7 +201,7 @@ pub struct Call<R = Request> {
 
 /// The answer to a [`Call`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Reply<A = Answer> {
+pub struct Reply<A = PeerAnswer> {
     /// The version that the peer has adopted.
     pub version: Version,
     /// The answer.

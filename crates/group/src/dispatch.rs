@@ -8,8 +8,8 @@ use groupcache_cluster::budget::ValueBudget;
 use groupcache_cluster::loader::SourceError;
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::peer::{
-    Answer, Call, FenceRequest, FetchCachedRequest, FetchManyRequest, FetchOptions, FetchOutcome,
-    FetchRequest, KeyValueAnswer, KeyValueRequest, PeekManyRequest, PeekRequest, PeerError, Process, Reply,
+    Call, FenceRequest, FetchCachedRequest, FetchManyRequest, FetchOptions, FetchOutcome, FetchRequest,
+    KeyValueAnswer, KeyValueRequest, PeekManyRequest, PeekRequest, PeerAnswer, PeerError, Process, Reply,
     Request, StoreRequest,
 };
 use groupcache_cluster::settings::Settings;
@@ -21,7 +21,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::group::Group;
 use crate::groups::Groups;
 use crate::invalidation::answer_purge;
-use groupcache_cluster::answer;
+use groupcache_cluster::answer::Answer;
 
 /// How long a peek usually waits for this node's lease after a view change. Shorter than the sender's peek timeout.
 const PEEK_WAIT: Duration = Duration::from_millis(40);
@@ -44,27 +44,29 @@ impl Groups {
         let asker = process.node;
         // Large futures are boxed, so that a purge does not allocate and move their space.
         let answer = match request {
-            Request::Fetch(FetchRequest { key, options }) => Answer::Fetch(match group {
+            Request::Fetch(FetchRequest { key, options }) => PeerAnswer::Fetch(match group {
                 Some(group) => Box::pin(answer_fetch(&group, key, options, deadline)).await?,
                 None => FetchOutcome::UnknownGroup,
             }),
-            Request::FetchMany(FetchManyRequest { keys, options }) => Answer::FetchMany(match group {
+            Request::FetchMany(FetchManyRequest { keys, options }) => PeerAnswer::FetchMany(match group {
                 Some(group) => Box::pin(answer_fetch_many(&group, keys, options, deadline, budget)).await?,
                 None => vec![FetchOutcome::UnknownGroup; keys.len()],
             }),
             Request::FetchCached(request) => {
-                Answer::FetchCached(answer_fetch_cached(group.as_deref(), &request))
+                PeerAnswer::FetchCached(answer_fetch_cached(group.as_deref(), &request))
             }
             Request::Purge(request) => {
-                Answer::Purge(answer_purge(self, &name, version, &request).await.into())
+                PeerAnswer::Purge(answer_purge(self, &name, version, &request).await.into())
             }
-            Request::ClientCopies(request) => Answer::ClientCopies(self.lender().report_again(request.id)),
+            Request::ClientCopies(request) => {
+                PeerAnswer::ClientCopies(self.lender().report_again(request.id))
+            }
             Request::ReleaseLease(request) => {
                 self.lender().release_moved(request);
-                Answer::ReleaseLease(())
+                PeerAnswer::ReleaseLease(())
             }
             Request::Store(StoreRequest { key, entry, generation, is_direct }) => {
-                Answer::Store(match read_through {
+                PeerAnswer::Store(match read_through {
                     Some(group) => {
                         check_key(&group.settings(), &key)?;
                         let stored = group.store_item(&key, &entry, generation, is_direct);
@@ -76,7 +78,7 @@ impl Groups {
             }
             Request::Peek(PeekRequest { key, is_read }) => {
                 self.wait_for_leases().await;
-                Answer::Peek(match read_through {
+                PeerAnswer::Peek(match read_through {
                     Some(group) if is_read => group.answer_peek(&key),
                     Some(group) => group.handoff_source().held_item(key.as_bytes()),
                     None => None,
@@ -88,16 +90,16 @@ impl Groups {
                     Some(group) => group.handoff_source().held_items(&keys).ok_or_else(no_lease_error)?,
                     None => vec![None; keys.len()],
                 };
-                Answer::PeekMany(entries.into_iter().map(|entry| entry.filter(has_value)).collect())
+                PeerAnswer::PeekMany(entries.into_iter().map(|entry| entry.filter(has_value)).collect())
             }
             Request::Heartbeat(request) => {
-                Answer::Heartbeat(self.answer_heartbeat(process, version, request))
+                PeerAnswer::Heartbeat(self.answer_heartbeat(process, version, request))
             }
             Request::Fence(FenceRequest { id, nodes, unfence }) => {
-                Answer::Fence(self.leases().fence(id, &nodes, unfence))
+                PeerAnswer::Fence(self.leases().fence(id, &nodes, unfence))
             }
             Request::KeyValue(request) => {
-                Answer::KeyValue(Box::pin(answer_key_value(self, asker, &name, request, deadline)).await?)
+                PeerAnswer::KeyValue(Box::pin(answer_key_value(self, asker, &name, request, deadline)).await?)
             }
         };
         Ok(Reply { version: self.version(), answer })
@@ -105,11 +107,7 @@ impl Groups {
 
     /// Handles a [`Request::FetchCached`], which never waits.
     #[must_use]
-    pub fn answer_fetch_cached(
-        &self,
-        name: &GroupName,
-        request: &FetchCachedRequest,
-    ) -> Vec<Option<answer::Answer>> {
+    pub fn answer_fetch_cached(&self, name: &GroupName, request: &FetchCachedRequest) -> Vec<Option<Answer>> {
         answer_fetch_cached(self.get(name).as_deref(), request)
     }
 
@@ -201,7 +199,7 @@ async fn answer_fetch_many(
 }
 
 /// Serves the keys that are cached. Only a read-through group has any.
-fn answer_fetch_cached(group: Option<&Group>, request: &FetchCachedRequest) -> Vec<Option<answer::Answer>> {
+fn answer_fetch_cached(group: Option<&Group>, request: &FetchCachedRequest) -> Vec<Option<Answer>> {
     match group.and_then(|group| group.read_through()) {
         Some(group) => group.cached_for_peer(request),
         None => Vec::new(),
@@ -222,7 +220,7 @@ fn check_key(settings: &Settings, key: &Key) -> Result<(), PeerError> {
     checked.map_err(|error| PeerError::Refused(error.to_string().into()))
 }
 
-fn fetch_outcome(result: Result<answer::Answer, GetFailure>) -> Result<FetchOutcome, PeerError> {
+fn fetch_outcome(result: Result<Answer, GetFailure>) -> Result<FetchOutcome, PeerError> {
     result.map(FetchOutcome::Found).or_else(|GetFailure { error, status }| match error {
         GetError::Load(error) => Ok(FetchOutcome::LoadError(SourceError::new(error, status))),
         GetError::DeadlineExceeded => Err(PeerError::DeadlineExceeded),

@@ -403,8 +403,8 @@ impl Engine {
     }
 
     /// Lists up to `limit` keys that `is_wanted` accepts, in hash order, starting at the hash `from`; `None` if not all
-    /// can be listed now. The order is stable and the same on every node, so a scan can resume on any node. Every wanted
-    /// key must start with one of `prefixes`, which lets peers filter before sending.
+    /// can be listed now. The order is stable and the same on every node, so a scan can resume on any node. Every
+    /// wanted key must start with one of `prefixes`, which lets peers filter before sending.
     pub async fn keys(
         &self,
         from: u64,

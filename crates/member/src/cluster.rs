@@ -9,7 +9,7 @@ use futures::{Stream, stream};
 use groupcache_cluster::answer::Origin;
 use groupcache_cluster::budget::ValueBudget;
 use groupcache_cluster::named::GroupName;
-use groupcache_cluster::peer::{self, Answer, Ask, Call, FetchOutcome, PeerError, Process, Reply};
+use groupcache_cluster::peer::{self, Ask, Call, FetchOutcome, PeerAnswer, PeerError, Process, Reply};
 use groupcache_cluster::trace::{Headers, Span};
 use groupcache_group::group::Group;
 use groupcache_group::groups::Groups;
@@ -160,7 +160,7 @@ impl ClusterServer {
             self.groups.mark(&call.group, fetch.key.as_bytes());
         }
         let found = self.groups.cached_again(&call.group, fetch.key.as_bytes(), Origin::Peer)?;
-        Some(Reply { version: self.groups.version(), answer: Answer::Fetch(FetchOutcome::Found(found)) })
+        Some(Reply { version: self.groups.version(), answer: PeerAnswer::Fetch(FetchOutcome::Found(found)) })
     }
 
     /// Handles a call, and acquires a permit to send the response.

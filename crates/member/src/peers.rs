@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use groupcache_cluster::caller::{TokenError, TokenRequest};
 use groupcache_cluster::clock::Clock;
 use groupcache_cluster::peer::{
-    Answer, Call, FetchOutcome, KeyValueAnswer, PeerError, Peers, RelayRequest, Reply, Request,
+    Call, FetchOutcome, KeyValueAnswer, PeerAnswer, PeerError, Peers, RelayRequest, Reply, Request,
 };
 use groupcache_cluster::trace::{self, Headers, KeyValue, Span, SpanKind};
 use groupcache_group::handoff::{Page, PageRequest};
@@ -192,7 +192,8 @@ impl PeerClient {
                 let reply = key_value::send(&to, &request).await;
                 match &reply {
                     Ok(Reply {
-                        answer: Answer::KeyValue(KeyValueAnswer::NotConnected | KeyValueAnswer::NotRunning),
+                        answer:
+                            PeerAnswer::KeyValue(KeyValueAnswer::NotConnected | KeyValueAnswer::NotRunning),
                         ..
                     }) => {
                         self.local.metrics.requests.with(["key_value", "unreachable"]).inc();

@@ -1,6 +1,6 @@
 //! The audit: finds values that have changed at the source without a Remove. See `docs/design/audit.md`.
 //!
-//! 1. The owner refreshes a sample of its entries early (`cache::audit_schedule`), and compares the result with the entry.
+//! 1. The owner refreshes a sample of its entries early, and compares the result with the entry.
 //! 2. If they differ, the key is a suspect for a grace period, in which its Remove may still arrive.
 //! 3. The first load after that gives the verdict.
 

@@ -1,4 +1,4 @@
-//! [`ReadThrough`], the interface of this crate. It passes a call to the part that does the work, or hands that part out.
+//! [`ReadThrough`], the interface of this crate. It calls or hands out the parts that do the work.
 
 use std::borrow::Borrow;
 use std::sync::Arc;

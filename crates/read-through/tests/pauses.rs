@@ -11,7 +11,7 @@ use groupcache_cluster::clock::Clock;
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::loader::{FnLoader, Loaded};
 use groupcache_cluster::peer::{
-    Answer, Call, PeerError, Peers, PurgeOutcome, PurgeReport, PurgeTarget, Reply, Request, with_deadline,
+    Call, PeerAnswer, PeerError, Peers, PurgeOutcome, PurgeReport, PurgeTarget, Reply, Request, with_deadline,
 };
 use groupcache_cluster::settings::Settings;
 use groupcache_cluster::view::View;
@@ -41,7 +41,7 @@ impl Peers for HealthyPeers {
             sleep(Duration::from_millis(10)).await;
             Ok(Reply {
                 version: call.version,
-                answer: Answer::Purge(PurgeOutcome::Purged(PurgeReport::default()).into()),
+                answer: PeerAnswer::Purge(PurgeOutcome::Purged(PurgeReport::default()).into()),
             })
         })
     }

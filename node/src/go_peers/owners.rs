@@ -10,8 +10,8 @@ use futures::stream;
 use groupcache_cluster::caller::{TokenError, TokenRequest};
 use groupcache_cluster::clock::Clock;
 use groupcache_cluster::peer::{
-    Answer, Call, FetchManyRequest, FetchOutcome, FetchRequest, PeerError, Peers, PurgeOutcome, PurgeReport,
-    PurgeTarget, RelayRequest, Reply, Request, StoreRequest,
+    Call, FetchManyRequest, FetchOutcome, FetchRequest, PeerAnswer, PeerError, Peers, PurgeOutcome,
+    PurgeReport, PurgeTarget, RelayRequest, Reply, Request, StoreRequest,
 };
 use groupcache_group::handoff::{Page, PageRequest};
 use groupcache_member::peers::{PeerClient, code};
@@ -218,18 +218,18 @@ impl Peers for NodesAndGoProcesses {
             let url = &peer.address;
             let answer = match request {
                 Request::Fetch(FetchRequest { key, .. }) => {
-                    Answer::Fetch(self.fetch_from_process(url, &group, &key, deadline).await?)
+                    PeerAnswer::Fetch(self.fetch_from_process(url, &group, &key, deadline).await?)
                 }
                 Request::FetchMany(FetchManyRequest { keys, .. }) => {
-                    Answer::FetchMany(self.fetch_many_from_process(url, &group, keys, deadline).await?)
+                    PeerAnswer::FetchMany(self.fetch_many_from_process(url, &group, keys, deadline).await?)
                 }
                 Request::Purge(request) => {
                     self.remove_from_process(url, &group, request.what, deadline).await?;
-                    Answer::Purge(PurgeOutcome::Purged(PurgeReport::default()).into())
+                    PeerAnswer::Purge(PurgeOutcome::Purged(PurgeReport::default()).into())
                 }
                 Request::Store(request) => {
                     self.store_at_process(url, &group, request, deadline).await?;
-                    Answer::Store(true)
+                    PeerAnswer::Store(true)
                 }
                 _ => {
                     let why = format!("{} is a Go process, not a node", peer.name);

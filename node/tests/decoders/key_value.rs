@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use groupcache_cluster::answer::Origin;
 use groupcache_cluster::loading::Loading;
 use groupcache_cluster::peer::{
-    Answer, Call, KeyValueAnswer, KeyValueRequest, PeerError, Peers, Reply, Request, with_deadline,
+    Call, KeyValueAnswer, KeyValueRequest, PeerAnswer, PeerError, Peers, Reply, Request, with_deadline,
 };
 use groupcache_cluster::settings::Settings;
 use groupcache_cluster::view::View;
@@ -42,7 +42,7 @@ impl Peers for FixedResponse {
             sleep(ROUND_TRIP).await;
             Ok(Reply {
                 version: call.version,
-                answer: Answer::KeyValue(KeyValueAnswer::Body(self.0.clone())),
+                answer: PeerAnswer::KeyValue(KeyValueAnswer::Body(self.0.clone())),
             })
         })
     }
@@ -84,7 +84,7 @@ async fn request(groups: &Groups, body: Bytes) -> Option<Bytes> {
         request: Request::KeyValue(KeyValueRequest { body, is_urgent: false }),
     };
     match timeout(LIMIT, groups.answer("b", call, usize::MAX)).await.expect("a request hangs") {
-        Ok(Reply { answer: Answer::KeyValue(KeyValueAnswer::Body(body)), .. }) => Some(body),
+        Ok(Reply { answer: PeerAnswer::KeyValue(KeyValueAnswer::Body(body)), .. }) => Some(body),
         Err(PeerError::Refused(_)) => None,
         other => panic!("a request must be answered or refused: {other:?}"),
     }

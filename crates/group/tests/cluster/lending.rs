@@ -6,8 +6,8 @@ use bytes::Bytes;
 use futures::future::join_all;
 use groupcache_cluster::failure::RemoveError;
 use groupcache_cluster::peer::{
-    Answer, Call, ClientCopies, Process, PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget,
-    RemoveId, Request,
+    Call, ClientCopies, PeerAnswer, Process, PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound,
+    PurgeTarget, RemoveId, Request,
 };
 use groupcache_cluster::settings::{NearCache, QuorumLoss, Settings};
 use groupcache_group::leases::predecessor;
@@ -370,7 +370,7 @@ async fn every_purge_reports_the_copies_until_the_clients_are_done() {
         let request = Request::Purge(purge);
         let call =
             Call { group: GROUP.into(), version: node.version(), deadline: default_deadline(), request };
-        let Answer::Purge(ack) = node.answer("n0", call, usize::MAX).await.unwrap().answer else {
+        let PeerAnswer::Purge(ack) = node.answer("n0", call, usize::MAX).await.unwrap().answer else {
             panic!("not the answer to a purge");
         };
         matches!(ack.outcome, PurgeOutcome::Purged(PurgeReport { clients: ClientCopies::Held(..), .. }))

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use groupcache_cluster::loading::Loading;
 use groupcache_cluster::peer::{
-    Answer, Call, FetchOutcome, KeyValueAnswer, PeerError, Peers, Process, RelayRequest, Reply, Request,
+    Call, FetchOutcome, KeyValueAnswer, PeerAnswer, PeerError, Peers, Process, RelayRequest, Reply, Request,
     with_deadline,
 };
 use groupcache_cluster::settings::{Mode, Settings};
@@ -80,7 +80,7 @@ impl Peers for NetworkPeers {
             if is_refused && request == Message::KeyValue {
                 return Ok(Reply {
                     version: call.version,
-                    answer: Answer::KeyValue(KeyValueAnswer::NotRunning),
+                    answer: PeerAnswer::KeyValue(KeyValueAnswer::NotRunning),
                 });
             }
             if let Request::KeyValue(request) = &call.request {
@@ -95,16 +95,16 @@ impl Peers for NetworkPeers {
             }
             let node = self.network.node(&peer.name);
             let mut answer = node.answer(Process { node: &self.me, boot: self.boot }, call, usize::MAX).await;
-            if let Ok(Reply { answer: Answer::Purge(ack), .. }) = &mut answer {
+            if let Ok(Reply { answer: PeerAnswer::Purge(ack), .. }) = &mut answer {
                 ack.boot = self.network.boot(&peer.name);
             }
-            if let Ok(Reply { answer: Answer::KeyValue(KeyValueAnswer::Body(body)), .. }) = &answer {
+            if let Ok(Reply { answer: PeerAnswer::KeyValue(KeyValueAnswer::Body(body)), .. }) = &answer {
                 self.network.wire.carry(body.len()).await;
             }
             if let Some(reply) = reply {
                 self.deliver(reply, &peer.name).await?;
             }
-            if let Ok(Reply { answer: Answer::FetchMany(outcomes), .. }) = &mut answer {
+            if let Ok(Reply { answer: PeerAnswer::FetchMany(outcomes), .. }) = &mut answer {
                 outcomes.truncate(self.network.max_fetch_results.load(Ordering::SeqCst));
             }
             answer

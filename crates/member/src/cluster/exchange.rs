@@ -11,11 +11,11 @@ use std::task::{Context, Poll, ready};
 use futures::future::{AbortHandle, BoxFuture, abortable};
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt};
-use groupcache_cluster::answer;
+use groupcache_cluster::answer::Answer;
 use groupcache_cluster::answer::Origin;
 use groupcache_cluster::concurrent::Concurrent;
 use groupcache_cluster::named::GroupName;
-use groupcache_cluster::peer::{self, Answer, FetchOutcome, PeerError};
+use groupcache_cluster::peer::{self, FetchOutcome, PeerAnswer, PeerError};
 use groupcache_proto::cluster::exchange_request::Call;
 use groupcache_proto::cluster::exchange_response::Answer as Reply;
 use groupcache_proto::cluster::{self as wire, fetch_response};
@@ -194,7 +194,7 @@ impl Exchange {
         let (head, request) = fetch.into_request(now)?;
         let group = GroupName::received(head.group, head.caller.unwrap_or_default().known_as);
         let mut hits = self.server.groups.answer_fetch_cached(&group, &request);
-        let bytes = hits.iter().flatten().map(answer::Answer::bytes).sum();
+        let bytes = hits.iter().flatten().map(Answer::bytes).sum();
         match self.connection.unsent.try_reserve(&group, bytes) {
             Some(permit) => self.permits.add(permit),
             None => hits.clear(),
@@ -370,8 +370,8 @@ fn large_reply(
     reply: peer::Reply,
 ) -> FinalReply {
     let bytes = value_bytes(&reply);
-    let is_cached = !matches!(&reply.answer, Answer::Fetch(FetchOutcome::Found(answer)) if !answer.keep);
-    let hit = matches!(&reply.answer, Answer::Fetch(FetchOutcome::Found(answer)) if answer.is_hit);
+    let is_cached = !matches!(&reply.answer, PeerAnswer::Fetch(FetchOutcome::Found(answer)) if !answer.keep);
+    let hit = matches!(&reply.answer, PeerAnswer::Fetch(FetchOutcome::Found(answer)) if answer.is_hit);
     let mut notice = large_notice(bytes, hit);
     let mut ticket = None;
     if !is_cached {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use groupcache_cluster::loader::LoadError;
-use groupcache_cluster::peer::{Answer, Call, FetchOutcome, PeerError, Reply, Request};
+use groupcache_cluster::peer::{Call, FetchOutcome, PeerAnswer, PeerError, Reply, Request};
 use groupcache_ring::Version;
 
 use crate::cluster::parked::ParkedAnswer;
@@ -40,7 +40,7 @@ pub(super) async fn with_permit<A: Future<Output = Result<Reply, PeerError>>>(
         // A zone replica would keep its permit while it waits for the owner's, and the owner may be doing the same.
         // With this answer, the caller asks the owner itself.
         if matches!(&call.request, Request::Fetch(fetch) if fetch.options.forward) {
-            return Ok(Reply { version, answer: Answer::Fetch(FetchOutcome::UnknownGroup) });
+            return Ok(Reply { version, answer: PeerAnswer::Fetch(FetchOutcome::UnknownGroup) });
         }
         again().await.map_err(Failure::Call)
     };
@@ -81,5 +81,5 @@ fn without_permit(
     }
     let message = "the owner of the key is overloaded and cannot send the value in time".into();
     let outcome = FetchOutcome::LoadError(LoadError::Overloaded { message, retry_after: RETRY_AFTER }.into());
-    Ok((Reply { version, answer: Answer::Fetch(outcome) }, None))
+    Ok((Reply { version, answer: PeerAnswer::Fetch(outcome) }, None))
 }

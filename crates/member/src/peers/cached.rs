@@ -1,6 +1,6 @@
 //! Fetches the keys of a batch that a peer has cached, in one message on the stream for small calls.
 
-use groupcache_cluster::peer::{Answer, FetchCachedRequest, PeerError, Reply};
+use groupcache_cluster::peer::{FetchCachedRequest, PeerAnswer, PeerError, Reply};
 use groupcache_memory::budget::{GroupId, IfLate};
 use groupcache_proto::cluster as wire;
 use groupcache_proto::cluster::exchange_response::Answer as StreamAnswer;
@@ -34,5 +34,5 @@ async fn ask(to: &Target<'_>, request: &FetchCachedRequest) -> Result<Reply, Pee
 
 /// The reply that leaves all keys to ordinary fetches.
 fn no_hits() -> Reply {
-    Reply { version: Version::PROVISIONAL, answer: Answer::FetchCached(Vec::new()) }
+    Reply { version: Version::PROVISIONAL, answer: PeerAnswer::FetchCached(Vec::new()) }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use groupcache_cluster::loader::LoadError;
-use groupcache_cluster::peer::{Answer, FetchOutcome, FetchRequest, PeerError, Reply};
+use groupcache_cluster::peer::{FetchOutcome, FetchRequest, PeerAnswer, PeerError, Reply};
 use groupcache_memory::budget::{GroupId, IfLate};
 use groupcache_memory::refusals::Reason;
 use groupcache_proto::cluster as wire;
@@ -30,7 +30,7 @@ pub(super) async fn fetch(to: &Target<'_>, request: &FetchRequest) -> Result<Rep
     permit.ended(&fetched);
     let Reply { version, answer } = fetched?;
     to.report_version(version);
-    Ok(Reply { version, answer: Answer::Fetch(answer) })
+    Ok(Reply { version, answer: PeerAnswer::Fetch(answer) })
 }
 
 async fn fetch_over(to: &Target<'_>, request: &FetchRequest) -> Result<Fetched, PeerError> {

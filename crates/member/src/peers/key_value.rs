@@ -1,6 +1,6 @@
 //! Sends the messages of key-value groups, and tells which failures leave no doubt about their effect.
 
-use groupcache_cluster::peer::{Answer, KeyValueAnswer, KeyValueRequest, PeerError, Reply};
+use groupcache_cluster::peer::{KeyValueAnswer, KeyValueRequest, PeerAnswer, PeerError, Reply};
 use groupcache_proto::cluster as wire;
 use groupcache_proto::cluster::exchange_response::Answer as StreamAnswer;
 use groupcache_ring::Version;
@@ -15,7 +15,8 @@ use crate::peers::{MARGIN, acquire};
 use crate::wire::{MAX_SMALL_BYTES, StreamMessage};
 
 pub(super) async fn send(to: &Target<'_>, request: &KeyValueRequest) -> Result<Reply, PeerError> {
-    let without_body = |answer| Ok(Reply { version: Version::PROVISIONAL, answer: Answer::KeyValue(answer) });
+    let without_body =
+        |answer| Ok(Reply { version: Version::PROVISIONAL, answer: PeerAnswer::KeyValue(answer) });
     // Calls that wait at the peer must not fill a stream that carries what they wait for.
     let _permit = match request.is_urgent {
         true => None,

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use groupcache_cluster::peer::{Answer, FetchManyRequest, FetchOutcome, FetchRequest, PeerError, Reply};
+use groupcache_cluster::peer::{FetchManyRequest, FetchOutcome, FetchRequest, PeerAnswer, PeerError, Reply};
 use groupcache_memory::working_memory::{Charge, Purpose};
 use groupcache_proto::cluster::{self as wire, fetch_response};
 use groupcache_proto::convert;
@@ -58,7 +58,7 @@ pub(super) async fn fetch_many(to: &Target<'_>, request: &FetchManyRequest) -> R
             Err(_) => break,
         }
     }
-    Ok(Reply { version, answer: Answer::FetchMany(outcomes) })
+    Ok(Reply { version, answer: PeerAnswer::FetchMany(outcomes) })
 }
 
 async fn fetch_many_over(

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::channel::mpsc;
 use groupcache_cluster::caller::{TokenAction, TokenError, TokenRequest};
-use groupcache_cluster::peer::{Answer, FetchOutcome, FetchRequest, PeerError, RelayRequest, Reply};
+use groupcache_cluster::peer::{FetchOutcome, FetchRequest, PeerAnswer, PeerError, RelayRequest, Reply};
 use groupcache_proto::cluster::{self as wire, relay_request};
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
@@ -33,7 +33,7 @@ pub(super) async fn fetch_or_relay(
             quick_fetch(to, &FetchRequest { key: key.clone(), options: request.fetch.options }).await
     {
         to.local.count("fetch", &reply);
-        if let Answer::Fetch(outcome) = reply?.answer
+        if let PeerAnswer::Fetch(outcome) = reply?.answer
             && !request.needs_getter(&outcome, to.local.clock.now())
         {
             return Ok(vec![outcome]);

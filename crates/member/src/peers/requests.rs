@@ -35,7 +35,7 @@ pub(super) async fn send(to: &Target<'_>, request: Request) -> Result<Reply, Pee
         Request::ReleaseLease(request) => {
             let _permit = acquire(call_permits, to.deadline).await?;
             let reply = over_stream::<wire::PurgeRequest>(to, &PurgeCall::ReleaseLease(request)).await?;
-            Ok(Reply { version: reply.version, answer: peer::Answer::ReleaseLease(()) })
+            Ok(Reply { version: reply.version, answer: peer::PeerAnswer::ReleaseLease(()) })
         }
         Request::Store(request) => {
             let _permit = acquire(purge_permits, to.deadline).await?;

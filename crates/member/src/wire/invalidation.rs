@@ -5,10 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::peer::{
-    Absent, Answer, Ask, ClientCopies, ClientCopiesRequest, FenceRequest, HeartbeatOutcome, HeartbeatReply,
-    HeartbeatRequest, KeyPositions, LeaseSecret, LogCursor, LogPage, LoggedPurge, PeerError, PurgeAck,
-    PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget, RemoveId, Reply, Request, Resume,
-    StoreRequest,
+    Absent, Ask, ClientCopies, ClientCopiesRequest, FenceRequest, HeartbeatOutcome, HeartbeatReply,
+    HeartbeatRequest, KeyPositions, LeaseSecret, LogCursor, LogPage, LoggedPurge, PeerAnswer, PeerError,
+    PurgeAck, PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget, RemoveId, Reply, Request,
+    Resume, StoreRequest,
 };
 use groupcache_cluster::selector::Selector;
 use groupcache_group::direct::{PlacementId, Restriction, RestrictionReport};
@@ -55,20 +55,20 @@ impl Ask for PurgeCall {
         }
     }
 
-    fn answer(answer: Answer) -> Option<PurgeAnswer> {
+    fn answer(answer: PeerAnswer) -> Option<PurgeAnswer> {
         match answer {
-            Answer::Purge(ack) => Some(PurgeAnswer::Purge(ack)),
-            Answer::ClientCopies(copies) => Some(PurgeAnswer::ClientCopies(copies)),
-            Answer::ReleaseLease(()) => Some(PurgeAnswer::ReleaseLease),
+            PeerAnswer::Purge(ack) => Some(PurgeAnswer::Purge(ack)),
+            PeerAnswer::ClientCopies(copies) => Some(PurgeAnswer::ClientCopies(copies)),
+            PeerAnswer::ReleaseLease(()) => Some(PurgeAnswer::ReleaseLease),
             _ => None,
         }
     }
 
-    fn into_answer(answer: PurgeAnswer) -> Answer {
+    fn into_answer(answer: PurgeAnswer) -> PeerAnswer {
         match answer {
-            PurgeAnswer::Purge(ack) => Answer::Purge(ack),
-            PurgeAnswer::ClientCopies(copies) => Answer::ClientCopies(copies),
-            PurgeAnswer::ReleaseLease => Answer::ReleaseLease(()),
+            PurgeAnswer::Purge(ack) => PeerAnswer::Purge(ack),
+            PurgeAnswer::ClientCopies(copies) => PeerAnswer::ClientCopies(copies),
+            PurgeAnswer::ReleaseLease => PeerAnswer::ReleaseLease(()),
         }
     }
 }
@@ -165,8 +165,8 @@ impl RequestMessage for wire::PurgeRequest {
 /// Converts the decoded response to a [`ClientCopiesRequest`] into its answer.
 pub(crate) fn as_client_copies(Reply { version, answer }: Reply) -> Result<Reply, PeerError> {
     match answer {
-        Answer::Purge(PurgeAck { outcome: PurgeOutcome::Purged(report), .. }) => {
-            Ok(Reply { version, answer: Answer::ClientCopies(report.clients) })
+        PeerAnswer::Purge(PurgeAck { outcome: PurgeOutcome::Purged(report), .. }) => {
+            Ok(Reply { version, answer: PeerAnswer::ClientCopies(report.clients) })
         }
         _ => Err(PeerError::Refused("it cannot report the copies of its clients".into())),
     }

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use groupcache_cluster::clock::Clock;
-use groupcache_cluster::peer::{self, Answer, Ask, Call, FetchManyRequest, FetchRequest, PeerError, Peers};
+use groupcache_cluster::peer::{
+    self, Ask, Call, FetchManyRequest, FetchRequest, PeerAnswer, PeerError, Peers,
+};
 use groupcache_cluster::view::Place;
 use groupcache_group::handoff::{Page, PageRequest};
 use groupcache_ring::{Member, Version};
@@ -180,8 +182,8 @@ impl MessagePeers {
         let _open = self.outgoing.open(&keys, Forwarding::Never);
         let reply = self.send(peer, call).await?;
         let entries = match &reply.answer {
-            Answer::Peek(entry) => slice::from_ref(entry),
-            Answer::PeekMany(entries) => &entries[..],
+            PeerAnswer::Peek(entry) => slice::from_ref(entry),
+            PeerAnswer::PeekMany(entries) => &entries[..],
             _ => &[],
         };
         for (key, entry) in keys.iter().zip(entries) {
@@ -219,7 +221,7 @@ impl MessagePeers {
                 Err(_) => break,
             }
         }
-        Ok(peer::Reply { version, answer: Answer::FetchMany(outcomes) })
+        Ok(peer::Reply { version, answer: PeerAnswer::FetchMany(outcomes) })
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_cluster::peer::{self, Answer, Call, FetchOutcome, FetchRequest, PeerError};
+use groupcache_cluster::peer::{self, Call, FetchOutcome, FetchRequest, PeerAnswer, PeerError};
 use groupcache_group::handoff;
 use groupcache_ring::Version;
 use groupcache_store::value::Key;
@@ -72,7 +72,7 @@ async fn answer(
                 Some(key) => fetch(&node, &key, forwarding, Box::pin(answer), || send(Reply::Pending)).await,
                 None => answer.await,
             };
-            if let Ok(peer::Reply { answer: Answer::Purge(ack), .. }) = &mut content {
+            if let Ok(peer::Reply { answer: PeerAnswer::Purge(ack), .. }) = &mut content {
                 ack.boot = node.delivery.lock().process(node.me);
             }
             Reply::Peer(Sent { content, at: node.clock.now() })
@@ -125,7 +125,7 @@ async fn fetch(
         tokio::select! {
             biased;
             answer = &mut answer => {
-                if let Ok(peer::Reply { answer: Answer::Fetch(FetchOutcome::Found(found)), .. }) = &answer
+                if let Ok(peer::Reply { answer: PeerAnswer::Fetch(FetchOutcome::Found(found)), .. }) = &answer
                     && has_loader
                 {
                     get.check_source(found.source);

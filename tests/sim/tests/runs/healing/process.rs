@@ -48,7 +48,7 @@ impl Peers for DirectPeers {
                 self.connect(&peer.name).ok_or(PeerError::Unreachable("no process".into()))?;
             let asker = peer::Process { node: &self.name, boot: self.boot };
             let mut reply = groups.answer(asker, call, usize::MAX).await?;
-            if let peer::Answer::Purge(ack) = &mut reply.answer {
+            if let peer::PeerAnswer::Purge(ack) = &mut reply.answer {
                 ack.boot = boot;
             }
             Ok(reply)
