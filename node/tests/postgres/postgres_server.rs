@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use groupcache_cluster::loader::{LoadError, LoadManyRequest, LoadRequest, Loader};
+use groupcache_cluster::loader::{LoadError, LoadRequest, Loader};
 use groupcache_launcher::ports::free_port;
 use groupcache_launcher::wait::Wait;
 use groupcache_member::configuration::{Database, LoaderKind, LoaderSettings};
