@@ -35,17 +35,19 @@ use crate::error::{GetError, LookupError, RemoveError};
 /// Fails if the command could not run, or failed without printing its own report.
 pub async fn run(shared: &SharedArgs, command: &Command) -> anyhow::Result<Outcome> {
     match command {
-        Command::Get { group, key, only_if_cached } => call::get(shared, group, key, *only_if_cached).await,
+        Command::Get { group, key, only_if_cached, escaped } => {
+            call::get(shared, group, key, *escaped, *only_if_cached).await
+        }
         Command::GetMany { group, keys } => call::get_many(shared, group, keys).await,
         Command::Fill { group, key, ttl, command } => fill::fill(shared, group, key, *ttl, command).await,
-        Command::Remove { group, keys, tags, prefixes, .. } if keys.is_empty() => {
-            writes::remove_matching(shared, group, tags, prefixes).await
+        Command::Remove { group, keys, tags, prefixes, escaped, .. } if keys.is_empty() => {
+            writes::remove_matching(shared, group, tags, prefixes, *escaped).await
         }
         Command::Remove { group, keys, if_match: Some(etag), .. } => {
             update::remove_if(shared, group, keys, *etag).await
         }
-        Command::Remove { group, keys, source_version, if_match: None, .. } => {
-            writes::remove(shared, group, keys, *source_version).await
+        Command::Remove { group, keys, source_version, if_match: None, escaped, .. } => {
+            writes::remove(shared, group, keys, *escaped, *source_version).await
         }
         Command::Set { of, value, ttl, condition: Some(condition), .. } => {
             update::set_if(shared, of, value.as_deref(), *ttl, condition).await

@@ -148,6 +148,9 @@ pub enum Command {
         /// Never call the loader. Exit code 5 if the key is not cached.
         #[arg(long)]
         only_if_cached: bool,
+        /// Interpret escape sequences in the key, such as \n or \xff, as printed by `hot` and `keys`.
+        #[arg(long)]
+        escaped: bool,
     },
     /// Print the values of several keys of one group, in one call.
     GetMany {
@@ -192,6 +195,9 @@ pub enum Command {
         /// Remove a single key only if its value has this ETag. Requires a key-value group.
         #[arg(long, value_name = "ETAG", conflicts_with = "source_version")]
         if_match: Option<ETag>,
+        /// Interpret escape sequences in keys and prefixes, such as \n or \xff, as printed by `hot` and `keys`.
+        #[arg(long, conflicts_with = "if_match")]
+        escaped: bool,
     },
     /// Store a value and invalidate the old one on every node. Update the data source first: the cache does not write
     /// through.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use serde_json::{Map, Value, json};
 
 use crate::cli::args::SharedArgs;
+use crate::cli::inspect::args::key_bytes;
 use crate::cli::output::{Outcome, Output, bytes_field, source_name};
 use crate::cli::screen::without_controls;
 use crate::client::{Client, ETag, Lookup};
@@ -27,12 +28,15 @@ pub(crate) async fn get(
     shared: &SharedArgs,
     group: &str,
     key: &str,
+    is_escaped: bool,
     only_if_cached: bool,
 ) -> anyhow::Result<Outcome> {
+    let bytes = key_bytes(key, is_escaped)?;
+    let shown = without_controls(key);
     let client = connect(shared).await?;
     let result = match only_if_cached {
-        true => client.lookup_if_cached(group, key.to_owned()).await.map_err(LookupError::from),
-        false => client.lookup(group, key.to_owned()).await.map(Some),
+        true => client.lookup_if_cached(group, bytes).await.map_err(LookupError::from),
+        false => client.lookup(group, bytes).await.map(Some),
     };
     if let Err(error) = &result
         && shared.output == Output::Json
@@ -44,7 +48,7 @@ pub(crate) async fn get(
     let Some(answer) = result.with_context(|| format!("key {key:?} of group {group}"))? else {
         match shared.output {
             Output::Json => writeln!(stdout(), "{}", json!({"group": group, "key": key, "cached": false}))?,
-            Output::Text => writeln!(stderr(), "not cached: {key} in group {group}")?,
+            Output::Text => writeln!(stderr(), "not cached: {shown} in group {group}")?,
         }
         return Ok(Outcome::NotCached);
     };
@@ -53,9 +57,9 @@ pub(crate) async fn get(
         Output::Text => match &answer.bytes {
             Some(bytes) => print_bytes(bytes)?,
             None if answer.needs_getter => {
-                writeln!(stderr(), "no such key: {key} in group {group}; {NEEDS_GETTER}")?;
+                writeln!(stderr(), "no such key: {shown} in group {group}; {NEEDS_GETTER}")?;
             }
-            None => writeln!(stderr(), "no such key: {key} in group {group}")?,
+            None => writeln!(stderr(), "no such key: {shown} in group {group}")?,
         },
     }
     Ok(if answer.bytes.is_some() { Outcome::Done } else { Outcome::NoSuchKey })
@@ -63,12 +67,13 @@ pub(crate) async fn get(
 
 pub(crate) async fn get_many(shared: &SharedArgs, group: &str, keys: &[String]) -> anyhow::Result<Outcome> {
     let client = connect(shared).await?;
-    let key_bytes = keys.iter().cloned().map(Bytes::from).collect();
-    let results = client.lookup_many(group, key_bytes).await.with_context(|| format!("group {group}"))?;
+    let asked = keys.iter().cloned().map(Bytes::from).collect();
+    let results = client.lookup_many(group, asked).await.with_context(|| format!("group {group}"))?;
     let mut outcome = Outcome::Done;
     let mut rows = Vec::new();
     for (key, result) in keys.iter().zip(results) {
         let bytes = result.as_ref().map(|lookup| lookup.bytes.as_ref());
+        let shown = without_controls(key);
         outcome = match &bytes {
             Err(_) => Outcome::Failed,
             Ok(None) if outcome == Outcome::Done => Outcome::NoSuchKey,
@@ -77,10 +82,10 @@ pub(crate) async fn get_many(shared: &SharedArgs, group: &str, keys: &[String]) 
         match shared.output {
             Output::Json => rows.push(row(key, &result)),
             Output::Text => match bytes {
-                Ok(Some(bytes)) => writeln!(stdout(), "{key}\t{}", String::from_utf8_lossy(bytes))?,
-                Ok(None) => writeln!(stdout(), "{key}\t(no such key)")?,
+                Ok(Some(bytes)) => writeln!(stdout(), "{shown}\t{}", String::from_utf8_lossy(bytes))?,
+                Ok(None) => writeln!(stdout(), "{shown}\t(no such key)")?,
                 Err(error) => {
-                    writeln!(stdout(), "{key}\t(failed: {})", without_controls(&error.to_string()))?;
+                    writeln!(stdout(), "{shown}\t(failed: {})", without_controls(&error.to_string()))?;
                 }
             },
         }

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use crate::cli::args::SharedArgs;
 use crate::cli::call::{connect, print_bytes};
 use crate::cli::output::{Outcome, Output, bytes_field, source_name};
+use crate::cli::screen::without_controls;
 use crate::client::Expiring;
 
 pub(crate) async fn fill(
@@ -43,7 +44,9 @@ pub(crate) async fn fill(
             writeln!(stdout(), "{}", serde_json::Value::Object(map))?;
         }
         (Output::Text, Some(value)) => print_bytes(&value.bytes)?,
-        (Output::Text, None) => writeln!(stderr(), "no such key: {key} in group {group}")?,
+        (Output::Text, None) => {
+            writeln!(stderr(), "no such key: {} in group {group}", without_controls(key))?
+        }
     }
     Ok(if value.is_some() { Outcome::Done } else { Outcome::NoSuchKey })
 }

@@ -8,9 +8,11 @@ use serde_json::{Map, Value, json};
 
 use crate::cli::args::SharedArgs;
 use crate::cli::call::connect;
+use crate::cli::inspect::args::key_bytes;
 use crate::cli::inspect::explain::keys_hint;
 use crate::cli::inspect::preflight::absent_keys;
 use crate::cli::output::{Outcome, Output};
+use crate::cli::screen::without_controls;
 use crate::client::SetOptions;
 use crate::error::RemoveError;
 
@@ -21,17 +23,20 @@ pub(crate) async fn remove(
     shared: &SharedArgs,
     group: &str,
     keys: &[String],
+    is_escaped: bool,
     source_version: Option<u64>,
 ) -> anyhow::Result<Outcome> {
+    let bytes = bytes_of(keys, is_escaped)?;
     let client = connect(shared).await?;
     // They are removed all the same: a load may be on its way.
-    let absent = absent_keys(shared, group, keys).await;
-    let result = match keys {
+    let absent: Vec<&str> =
+        absent_keys(shared, group, &bytes).await.into_iter().map(|at| &*keys[at]).collect();
+    let result = match &bytes[..] {
         [key] => client.remove_versioned(group, key.clone(), source_version).await,
         _ if source_version.is_some() => {
             bail!("--source-version needs a single key: remove the keys one by one")
         }
-        keys => client.remove_many(group, keys.iter().cloned().map(Bytes::from).collect()).await,
+        keys => client.remove_many(group, keys.to_vec()).await,
     };
     let key_list = keys.join(", ");
     let success = Success { field: "removed", text: format!("removed from every node: {key_list}") };
@@ -42,7 +47,12 @@ pub(crate) async fn remove(
     let action = format!("remove of {key_list} from group {group}");
     let outcome = print_result(shared, &result, report, &success, &action)?;
     if shared.output == Output::Text && !absent.is_empty() {
-        writeln!(stderr(), "warning: no node had {} cached: {}", absent.join(", "), keys_hint(group))?;
+        writeln!(
+            stderr(),
+            "warning: no node had {} cached: {}",
+            without_controls(&absent.join(", ")),
+            keys_hint(group)
+        )?;
     }
     Ok(outcome)
 }
@@ -52,9 +62,10 @@ pub(crate) async fn remove_matching(
     group: &str,
     tags: &[String],
     prefixes: &[String],
+    is_escaped: bool,
 ) -> anyhow::Result<Outcome> {
+    let prefix_bytes = bytes_of(prefixes, is_escaped)?;
     let client = connect(shared).await?;
-    let prefix_bytes = prefixes.iter().cloned().map(Bytes::from).collect();
     let result = client.remove_matching(group, tags.to_vec(), prefix_bytes).await;
     let named = tags.iter().map(|tag| format!("tag {tag:?}"));
     let list = named
@@ -102,6 +113,10 @@ pub(crate) async fn flush(shared: &SharedArgs, group: &str, yes: bool) -> anyhow
     print_result(shared, &result, report, &success, &format!("flush of group {group}"))
 }
 
+fn bytes_of(arguments: &[String], is_escaped: bool) -> anyhow::Result<Vec<Bytes>> {
+    arguments.iter().map(|argument| Ok(key_bytes(argument, is_escaped)?.into())).collect()
+}
+
 /// The result of a successful command: a field for JSON, a sentence for text.
 struct Success {
     field: &'static str,
@@ -117,7 +132,7 @@ fn print_result(
 ) -> anyhow::Result<Outcome> {
     if shared.output == Output::Text {
         result.clone().with_context(|| action.to_owned())?;
-        writeln!(stdout(), "{}", success.text)?;
+        writeln!(stdout(), "{}", without_controls(&success.text))?;
         return Ok(Outcome::Done);
     }
     report.insert(success.field.to_owned(), json!(result.is_ok()));

@@ -57,12 +57,21 @@ fn check_any_bytes_survive(nodes: &Nodes) -> Result<()> {
     let one = output(address, r"keys old --prefix 3-\xff --escaped", None)?;
     ensure!(one.starts_with("3-\\xff\t3B\t") && one.ends_with("min\n") && one.lines().count() == 1, "{one}");
 
-    output(address, "load --group new --keys-file - --warm", Some(&listing))?;
+    let saved_on_windows = format!("\u{feff}{}", listing.replace('\n', "\r\n"));
+    output(address, "load --group new --keys-file - --warm", Some(&saved_on_windows))?;
     for key in keys {
         let cached_only = "Cache-Control: only-if-cached\r\n";
         let response = http::Call::begin("GET", nodes.data()[0], &path("new", key), cached_only)?.finish()?;
         ensure!(response.status == 200, "{key} was not loaded: {response:?}");
     }
+
+    ensure!(!output(address, r"get old 3-\xff --escaped --only-if-cached", None)?.is_empty());
+    output(address, r"remove old 3-\xff --escaped", None)?;
+    output(address, r"remove old --prefix 3-\\ --escaped", None)?;
+    let removed = output(address, "remove old 3-\u{1b}[2J\r\n\t", None)?;
+    ensure!(!removed.trim_end().contains(char::is_control), "{removed:?}");
+    let listing = output(address, "keys old --prefix 3-", None)?;
+    ensure!(listing.lines().count() == keys.len() - 3, "{listing}");
     Ok(())
 }
 

@@ -66,7 +66,8 @@ pub struct KeysArgs {
 }
 
 /// The bytes of a key or a prefix on the command line.
-pub(super) fn key_bytes(argument: &OsStr, is_escaped: bool) -> anyhow::Result<Vec<u8>> {
+pub(crate) fn key_bytes(argument: impl AsRef<OsStr>, is_escaped: bool) -> anyhow::Result<Vec<u8>> {
+    let argument = argument.as_ref();
     if !is_escaped {
         return Ok(argument.as_encoded_bytes().to_vec());
     }

@@ -68,7 +68,9 @@ pub(super) async fn ask(fanout: &Fanout<'_>, group: &str, key: Bytes) -> NodeRes
 
 /// Where to look if a key is not found.
 pub(crate) fn keys_hint(group: &str) -> String {
-    format!("a library may add a prefix to its keys, or encode them; `keys {group}` lists the cached ones")
+    format!(
+        "a library may add a prefix to its keys, or encode them; `keys {group}` lists the cached ones, and one that it shows with a backslash needs --escaped"
+    )
 }
 
 pub(super) async fn explain(

@@ -20,8 +20,8 @@ const LOOKUP_TIME: Duration = Duration::from_secs(2);
 
 const CONCURRENT_LOOKUPS: usize = 32;
 
-/// Those of the keys that no node has a copy of, and that none is loading.
-pub(crate) async fn absent_keys<'a>(shared: &SharedArgs, group: &str, keys: &'a [String]) -> Vec<&'a str> {
+/// The positions of the keys that no node has a copy of, and that none is loading.
+pub(crate) async fn absent_keys(shared: &SharedArgs, group: &str, keys: &[Bytes]) -> Vec<usize> {
     let mut absent = Vec::new();
     let look_up = async {
         let (fanout, nodes) = statuses(shared).await?;
@@ -29,14 +29,14 @@ pub(crate) async fn absent_keys<'a>(shared: &SharedArgs, group: &str, keys: &'a 
         if !nodes.failures.is_empty() || nodes.unasked().is_some() || group_status(&nodes, group).is_none() {
             return None;
         }
-        let is_absent = async |key: &'a String| {
-            let nodes = explain::ask(&fanout, group, Bytes::from(key.clone())).await;
+        let is_absent = async |at: usize| {
+            let nodes = explain::ask(&fanout, group, keys[at].clone()).await;
             let is_known = nodes.answers.iter().any(|node| node.copy.is_some() || node.waiting > 0);
-            (key, nodes.failures.is_empty() && !is_known)
+            (at, nodes.failures.is_empty() && !is_known)
         };
-        let mut lookups = stream::iter(keys).map(is_absent).buffered(CONCURRENT_LOOKUPS);
-        while let Some((key, is_absent)) = lookups.next().await {
-            absent.extend(is_absent.then_some(key.as_str()));
+        let mut lookups = stream::iter(0..keys.len()).map(is_absent).buffered(CONCURRENT_LOOKUPS);
+        while let Some((at, is_absent)) = lookups.next().await {
+            absent.extend(is_absent.then_some(at));
         }
         Some(())
     };

@@ -44,7 +44,9 @@ impl Keys {
         let mut keys = if let Some(key) = &load.cold_key {
             vec![Bytes::from(key.clone())]
         } else if let Some(file) = &load.keys_file {
-            let text = read(file).with_context(|| format!("cannot read {}", file.display()))?;
+            let text = read(file).with_context(|| format!("cannot read {} as UTF-8 text", file.display()))?;
+            // Editors on Windows add a byte order mark. `keys` escapes one that belongs to a key.
+            let text = text.trim_start_matches('\u{feff}');
             text.lines().filter(|line| !line.is_empty()).take(limit).map(key_of_line).collect()
         } else if load.keys_from == Some(KeysFrom::Unicode) {
             unicode().take(limit).collect()
