@@ -76,8 +76,7 @@ impl Pool {
         self.lock().contains(name)
     }
 
-    /// Lends memory to the node's connections, in place of the last loan. Each group keeps what it uses of
-    /// its minimum.
+    /// Lends memory to the node's connections, in place of the last loan. Each group keeps its minimum.
     pub fn lend(&self, bytes: u64) -> Loan {
         self.lock().lend(bytes)
     }
@@ -119,8 +118,6 @@ pub(crate) struct Allocation {
 struct PooledGroup {
     group: Arc<ReadThrough>,
     share: Share,
-    /// The minimum of its share, unless a loan takes a part of it.
-    minimum: u64,
     /// The group's total curve in the last round.
     total: Curve,
 }
@@ -164,10 +161,10 @@ impl Allocation {
         }
         let reserved = self.fixed.iter().map(|group| group.settings().max_bytes).fold(0, u64::saturating_add);
         self.bytes = self.settings.cache_memory.saturating_sub(reserved);
-        let count = self.pooled.len();
-        let least = self.least_share();
-        for PooledGroup { group, minimum, .. } in &mut self.pooled {
-            *minimum = bytes_for_largest_entry(&group.settings()).max(least);
+        let count = self.pooled.len() as u64;
+        for PooledGroup { group, share, .. } in &mut self.pooled {
+            share.minimum =
+                bytes_for_largest_entry(&group.settings()).max(self.bytes / count / MINIMUM_DIVISOR);
             if count > 1 {
                 group.insert_meter().listen(&self.wake);
             }
@@ -199,7 +196,7 @@ impl Allocation {
     }
 
     fn lend(&mut self, bytes: u64) -> Loan {
-        let granted = bytes.min(self.max_loan().max(self.lent));
+        let granted = bytes.min(self.max_loan());
         if granted != self.lent {
             self.fit(granted);
         }
@@ -207,35 +204,19 @@ impl Allocation {
         Loan { granted, available: self.bytes.saturating_sub(claimed).min(granted) }
     }
 
-    fn least_share(&self) -> u64 {
-        self.bytes / self.pooled.len().max(1) as u64 / MINIMUM_DIVISOR
-    }
-
     /// Without pooled groups, the connections already have all that the budgets leave.
     fn max_loan(&self) -> u64 {
-        if self.pooled.is_empty() { 0 } else { self.bytes.saturating_sub(self.kept_bytes()) }
+        let minimums = self.pooled.iter().map(|pooled| pooled.share.minimum).sum();
+        if self.pooled.is_empty() { 0 } else { self.bytes.saturating_sub(minimums) }
     }
 
-    fn kept_bytes(&self) -> u64 {
-        let least = self.least_share();
-        self.pooled.iter().map(|pooled| pooled.kept_bytes(least)).sum()
-    }
-
-    /// Divides what this loan leaves of the pool. The unused parts of the minimums are lent last.
+    /// Divides what this loan leaves of the pool.
     fn fit(&mut self, lent: u64) {
         self.lent = lent;
         for PooledGroup { group, share, .. } in &mut self.pooled {
             share.used = group.sizes().bytes();
         }
-        let minimums: u64 = self.pooled.iter().map(|pooled| pooled.minimum).sum();
-        let bytes = self.bytes - (lent + self.overdrawn).min(self.bytes.saturating_sub(minimums).max(lent));
-        let least = self.least_share();
-        let kept = self.kept_bytes();
-        let spare = if lent == 0 { u64::MAX } else { bytes.saturating_sub(kept) };
-        for pooled in &mut self.pooled {
-            let own = pooled.kept_bytes(least);
-            pooled.share.minimum = own + shares::scale_down(pooled.minimum - own, minimums - kept, spare);
-        }
+        let bytes = self.bytes - (lent + self.overdrawn).min(self.max_loan());
         shares::fit(&mut self.shares(), bytes);
         self.apply();
     }
@@ -298,13 +279,7 @@ impl PooledGroup {
         if group.sizes().bytes() == 0 {
             group.set_max_bytes(0);
         }
-        let total = group.prediction().total;
-        PooledGroup { group: group.clone(), share: Share::default(), minimum: 0, total }
-    }
-
-    /// The part of its minimum that is never lent.
-    fn kept_bytes(&self, least: u64) -> u64 {
-        self.share.used.max(least).min(self.minimum)
+        PooledGroup { group: group.clone(), share: Share::default(), total: group.prediction().total }
     }
 
     fn limit(&self) -> u64 {

@@ -157,27 +157,6 @@ async fn lent_memory_is_available_once_it_is_free_and_never_comes_from_a_budget(
     assert_eq!(node.limit("pooled"), MEMORY / 2);
 }
 
-/// Catches: connections that are refused while the memory is reserved for the largest entries of empty groups.
-#[tokio::test(start_paused = true)]
-async fn groups_lend_the_unused_part_of_their_minimum() {
-    let names: Vec<String> = (0..4).map(|number| format!("g{number}")).collect();
-    let node = Node::start(&names.iter().map(|name| (name.as_str(), None)).collect::<Vec<_>>());
-    let loader: Arc<dyn Loader> =
-        Arc::new(FnLoader::new("zeros", |_| async { Ok(Loaded::value(vec![0; VALUE_BYTES])) }));
-    let large = |name: &String| {
-        (Settings { max_value_bytes: 1 << 20, ..Settings::new(name, 1) }, Loading::ByLoader(loader.clone()))
-    };
-    node.0.configure(names.iter().map(large).collect());
-    node.get_all("g0", 0..100).await;
-    sleep(Duration::from_secs(2)).await;
-    let used = node.group("g0").sizes().bytes();
-    let loan = node.0.pool().lend(MEMORY);
-    assert_eq!([loan.granted, loan.available], [MEMORY - used - 3 * MEMORY / 32; 2]);
-    assert_eq!(node.limit("g0"), used);
-    node.0.pool().lend(0);
-    assert!(names.iter().all(|name| node.limit(name).abs_diff(MEMORY / 4) < 100));
-}
-
 #[tokio::test(start_paused = true)]
 async fn pooled_groups_make_room_for_a_group_that_may_not_evict_its_excess() {
     let node = Node::start(&[("pooled", None)]);
