@@ -109,8 +109,17 @@ impl<I: AsyncRead> Input<I> {
         }
         if is_uploading {
             self.kept = None;
+        } else if let Some(kept) = &mut self.kept {
+            kept.note_own_wait();
         }
         self.read_more(in_use, replies).await
+    }
+
+    /// Records that the client has taken so many bytes of replies.
+    pub(super) fn note_replies(&self, bytes: usize) {
+        if let Some(kept) = &self.kept {
+            kept.note_replies(bytes);
+        }
     }
 
     async fn read_more(&mut self, in_use: usize, replies: Replies) -> io::Result<()> {

@@ -35,6 +35,10 @@ impl Output {
         self.values.extend(other.values.into_iter().map(|(position, value)| (offset + position, value)));
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.text.len() + self.values.iter().map(|(_, value)| value.len()).sum::<usize>()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.text.is_empty() && self.values.is_empty()
     }

@@ -457,6 +457,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         if self.work.meanwhile(written, Replies::Blocked).await.is_err() {
             Box::pin(self.work.note_failed_reply()).await;
         }
+        self.work.input.note_replies(self.replies.len());
         self.replies.clear();
     }
 }
