@@ -99,11 +99,15 @@ pub use definition::{Definition, Expiring, Load, LoadMany, Tagged};
 pub use error::{Error, MatchingError, UpdateError};
 pub use format::{Format, Json, Protobuf, Raw, StrictJson};
 pub use group::Group;
+pub use groupcache_cluster::answer::GetError;
+pub use groupcache_cluster::failure::{NodeFailure, RemoveError, SetError};
+pub use groupcache_cluster::loader::LoadError;
 pub use groupcache_cluster::operation::{AddError, ETag};
 pub use groupcache_cluster::selector::{RemoveMatchingError, SelectorError};
 /// Group configuration, such as the memory limit, TTL and replication mode.
-pub use groupcache_cluster::settings::{Eviction, Mode, Settings};
+pub use groupcache_cluster::settings::{AbandonedLoads, Eviction, Mode, NearCache, QuorumLoss, Settings};
 pub use groupcache_cluster::stats::{Sizes, Stats};
 /// Accepts the application's own connections on a port that it shares with the cache.
 pub use groupcache_ports::shared_port::ApplicationPort;
 pub use groupcache_store::tags::TagError;
+pub use groupcache_store::value::KeyError;

@@ -6,12 +6,10 @@ use std::sync::Arc;
 use groupcache_cluster::budget::ValueBudget;
 use groupcache_cluster::caller::CallerLoader;
 use groupcache_cluster::explanation::{Explanation, FailedRemove, HotKey};
-use groupcache_cluster::failure::{RemoveError, SetError};
 use groupcache_cluster::leases::{Entries, Leases};
 use groupcache_cluster::loader::{LoadError, Loader};
 use groupcache_cluster::loading::Loading;
 use groupcache_cluster::named::GroupName;
-use groupcache_cluster::new_value::NewValue;
 use groupcache_cluster::peer::Peers;
 use groupcache_cluster::purges::PurgeNotifier;
 use groupcache_cluster::selector::{RemoveMatchingError, Selector};
@@ -27,8 +25,10 @@ use groupcache_store::scale::Scale;
 use groupcache_store::value::{Entry, IntoKey, Key};
 use tokio::time::Instant;
 
-pub use groupcache_cluster::answer::{Answer, GetError, GetFailure, Origin};
-pub use groupcache_cluster::settings::{QuorumLoss, Settings};
+pub use groupcache_cluster::answer::{Answer, GetError, GetFailure, Origin, Source};
+pub use groupcache_cluster::failure::{NodeFailure, RemoveError, SetError};
+pub use groupcache_cluster::new_value::NewValue;
+pub use groupcache_cluster::settings::{AbandonedLoads, Eviction, Mode, NearCache, QuorumLoss, Settings};
 
 /// A cache group on one node. It has the calls of both kinds; [`Group::read_through`] and [`Group::key_value`] lead to
 /// the others. Its kind never changes.

@@ -58,4 +58,4 @@ pub mod pool;
 pub mod roles;
 
 pub use groupcache_cluster::loader;
-pub use groupcache_store::value;
+pub use groupcache_store::{metadata, value};

@@ -13,8 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use groupcache_cluster::answer::GetError;
-use groupcache_embedded::{Cache, Definition, Error, Group, Json, Mode, Running, Settings};
+use groupcache_embedded::{Cache, Definition, Error, GetError, Group, Json, Mode, Running, Settings};
 use groupcache_launcher::ports::free_port;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
