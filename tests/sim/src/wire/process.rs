@@ -30,7 +30,6 @@ use tokio::time::sleep;
 use crate::loader::SourceLoader;
 use crate::network::CLUSTER_PORT;
 use crate::network::{Pod, ProcessState};
-use crate::plan::GROUP;
 use crate::shared::{Shared, name};
 use crate::snapshot::to_wire;
 use crate::wire::ports::{DATA_PORT, Port, dialer};

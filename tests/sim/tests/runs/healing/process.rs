@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use groupcache_cluster::clock::Clock;
-use groupcache_cluster::loader::Loader;
 use groupcache_cluster::loading::Loading;
 use groupcache_cluster::peer::{self, Call, PeerError, Peers, Reply, with_deadline};
 use groupcache_cluster::settings::{Mode, Settings};
