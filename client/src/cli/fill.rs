@@ -45,7 +45,7 @@ pub(crate) async fn fill(
         }
         (Output::Text, Some(value)) => print_bytes(&value.bytes)?,
         (Output::Text, None) => {
-            writeln!(stderr(), "no such key: {} in group {group}", without_controls(key))?
+            writeln!(stderr(), "no such key: {} in group {group}", without_controls(key))?;
         }
     }
     Ok(if value.is_some() { Outcome::Done } else { Outcome::NoSuchKey })
