@@ -40,18 +40,23 @@ func TestANearHitOfBytesAllocatesNothing(t *testing.T) {
 	})
 }
 
-func TestHeartbeatsKeepACopyUntilItsTTLOrClose(t *testing.T) {
+func TestHeartbeatsKeepACopyInUseUntilItsTTLOrClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fake, group := nearGroup(t, 1<<20)
 		mustLoad(t, group, "k")
-		time.Sleep(59 * time.Second)
+		// A lease that is not used is not renewed (C10).
+		for range 58 {
+			time.Sleep(time.Second)
+			mustLoad(t, group, "k")
+		}
+		time.Sleep(time.Second)
 		entry, err := group.GetOrLoadEntry(t.Context(), "k", echo)
 		if err != nil || !entry.Near || entry.Age != 59*time.Second || time.Until(entry.Expires) != time.Second {
 			t.Errorf("got %+v, %v", entry, err)
 		}
 		time.Sleep(time.Second)
 		mustLoad(t, group, "k")
-		if stats := group.Stats(); stats != (groupcache.GroupStats{Gets: 3, Hits: 1, Loads: 2, NearHits: 1, GetterCalls: 2}) {
+		if stats := group.Stats(); stats != (groupcache.GroupStats{Gets: 61, Hits: 59, Loads: 2, NearHits: 59, GetterCalls: 2}) {
 			t.Errorf("got %+v", stats)
 		}
 		start := time.Now()
