@@ -55,8 +55,8 @@ pub struct Groups {
 struct GroupTable {
     /// All groups, in order of their names.
     all: BTreeMap<Arc<str>, Arc<Group>>,
-    /// The groups by name and alias, each with the number that it is [known as](groupcache_cluster::named::GroupName::known_as). If
-    /// a name equals an alias of another group, the name counts.
+    /// The groups by name and alias, each with its `GroupName::known_as`. If a name equals an alias of another group,
+    /// the name counts.
     by_name: HashMap<String, (u64, Arc<Group>), RandomState>,
     view: Option<Arc<View>>,
 }
