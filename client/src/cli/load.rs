@@ -128,7 +128,7 @@ async fn supervise(
 ) -> anyhow::Result<(Record, Vec<Second>)> {
     let mut terminate = platform::terminations()?;
     let mut interrupt = platform::interrupts()?;
-    let endless = load.until_signal || load.gets.is_some() || load.cold_key.is_some();
+    let endless = load.until_signal || load.warm || load.gets.is_some() || load.cold_key.is_some();
     let duration = load.duration.or((!endless).then_some(DEFAULT_DURATION));
     let end = async {
         match duration {
