@@ -71,7 +71,9 @@ export class Address {
       const found = await dns.lookup(this.#url.hostname.replace(/^\[|\]$/g, ""), { all: true });
       const former = this.#endpoints;
       this.#endpoints = [...new Set(found.map(({ address }) => address))].map((ip) => this.#endpointAt(ip));
-      former.filter((endpoint) => !this.#endpoints.includes(endpoint)).forEach((endpoint) => endpoint.disconnect());
+      former
+        .filter((endpoint) => !this.#endpoints.includes(endpoint))
+        .forEach((endpoint) => void endpoint.disconnect());
     } catch (error) {
       // The known nodes may outlive an outage of DNS.
       this.failure = messageOf(error);

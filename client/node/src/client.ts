@@ -6,8 +6,16 @@ import { FailedRemovals } from "./failed-removals.js";
 import { GroupApi } from "./group-api.js";
 import { Group } from "./group.js";
 import { checkText } from "./keys.js";
+import { NearCache } from "./near-cache.js";
 import { checkOptionNames, CLIENT_OPTIONS, TLS_OPTIONS } from "./option-names.js";
-import { bypassOf, type CacheManagerOptions, type ClientOptions, type Timeouts, timeoutsOf } from "./options.js";
+import {
+  bypassOf,
+  type CacheManagerOptions,
+  type ClientOptions,
+  nearCacheBytesOf,
+  type Timeouts,
+  timeoutsOf,
+} from "./options.js";
 import { Reader } from "./reader.js";
 import { Remover } from "./remover.js";
 import { Report } from "./report.js";
@@ -25,6 +33,7 @@ interface GroupParts {
 export class Client {
   readonly #options: ClientOptions;
   readonly #timeouts: Timeouts;
+  readonly #nearCache: NearCache | undefined;
   readonly #cluster: Cluster;
   readonly #failedRemovals: FailedRemovals | undefined;
   readonly #bypass: () => boolean;
@@ -42,7 +51,9 @@ export class Client {
     this.#options = options;
     this.#timeouts = timeoutsOf(this.#options);
     this.#bypass = bypassOf(this.#options);
-    this.#cluster = new Cluster(addresses.split(","), this.#options, this.#timeouts);
+    const nearCacheBytes = nearCacheBytesOf(this.#options);
+    this.#nearCache = nearCacheBytes > 0 ? new NearCache(nearCacheBytes) : undefined;
+    this.#cluster = new Cluster(addresses.split(","), this.#options, this.#timeouts, this.#nearCache);
     if (this.#options.repeatFailedRemovals ?? true) {
       this.#failedRemovals = new FailedRemovals(this.#cluster, this.#timeouts.writeTimeoutMs);
     }
@@ -60,18 +71,19 @@ export class Client {
 
   /**
    * Makes a last attempt at the removals that have failed, within the write timeout, and reports the rest as lost.
-   * A process that runs out of work does that by itself, so call it before `process.exit`. Later calls still work.
+   * Then it releases the leases of the near cache, so that no write waits for them.
+   * A process that runs out of work does both by itself, so call it before `process.exit`. Later calls still work.
    */
   async close(): Promise<void> {
     await this.#failedRemovals?.close();
-    this.#cluster.disconnect();
+    await this.#cluster.disconnect();
   }
 
   #partsOf(name: string): GroupParts {
     let parts = this.#groups.get(name);
     if (parts === undefined) {
       checkText("the name of a group", name);
-      const api = new GroupApi(name, this.#cluster, this.#timeouts);
+      const api = new GroupApi(name, this.#cluster, this.#timeouts, this.#nearCache);
       const report = new Report(name, this.#options.onWarning);
       const isOff = this.#options.mode === "off";
       const remover = new Remover(api, report, this.#failedRemovals, isOff);

@@ -10,6 +10,7 @@ import type { Connection } from "./connection.js";
 import { Endpoint, type Surroundings } from "./endpoint.js";
 import { CacheError, messageOf } from "./errors.js";
 import { Failure } from "./failure.js";
+import type { NearCache } from "./near-cache.js";
 import type { ClientOptions, Timeouts } from "./options.js";
 import { Placement } from "./placement.js";
 import { Transport } from "./transport.js";
@@ -36,10 +37,16 @@ export class Cluster {
   #turn = Math.floor(Math.random() * 1000);
   #isDown = false;
 
-  constructor(addresses: readonly string[], options: ClientOptions, timeouts: Timeouts) {
+  constructor(
+    addresses: readonly string[],
+    options: ClientOptions,
+    timeouts: Timeouts,
+    nearCache: NearCache | undefined,
+  ) {
     const transport = new Transport(options, timeouts);
     const urls = addresses.map((address) => parseAddress(address.trim(), options.tls !== undefined));
     const surroundings: Surroundings = {
+      nearCache,
       probedGroup: () => this.#lastGroup,
       onSuspect: () => this.#endpoints().forEach((endpoint) => endpoint.suspect()),
       onOwners: (names) => void this.#placement.setOwners(names),
@@ -86,9 +93,9 @@ export class Cluster {
     throw new CacheError("unavailable", failure ?? this.#whyNoAttempt());
   }
 
-  /** Closes the connections once their calls have ended. Later calls open new ones. */
-  disconnect(): void {
-    this.#endpoints().forEach((endpoint) => endpoint.disconnect());
+  /** Releases the leases, and closes the connections once their calls have ended. Later calls open new ones. */
+  async disconnect(): Promise<void> {
+    await Promise.all(this.#endpoints().map((endpoint) => endpoint.disconnect()));
   }
 
   /** Waits for the probes of hung nodes that are under way, and returns whether one of those nodes is back. */

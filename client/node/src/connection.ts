@@ -5,6 +5,7 @@ import { type ClientHttp2Session, type ClientHttp2Stream, constants } from "node
 import { CallStream, UnaryCall } from "./calls.js";
 import type { Failure } from "./failure.js";
 import type { Channel, OpenStream, Wait } from "./grpc-stream.js";
+import type { LeaseKeeper } from "./lease-keeper.js";
 import type { Method, Owners } from "./messages.js";
 import { NodeClock } from "./node-clock.js";
 import { Session } from "./session.js";
@@ -25,6 +26,7 @@ export class Connection implements Channel {
   readonly #target: Target;
   readonly #transport: Transport;
   readonly #events: ConnectionEvents;
+  readonly #leases: LeaseKeeper | undefined;
   readonly #http2: ClientHttp2Session;
   /** A stream keeps the token with which it began, so a new token takes a new connection. */
   readonly #authorization: string | undefined;
@@ -36,10 +38,11 @@ export class Connection implements Channel {
   #hasConnected = false;
   #hasSettings = false;
 
-  constructor(target: Target, transport: Transport, events: ConnectionEvents) {
+  constructor(target: Target, transport: Transport, events: ConnectionEvents, leases: LeaseKeeper | undefined) {
     this.#target = target;
     this.#transport = transport;
     this.#events = events;
+    this.#leases = leases;
     this.#authorization = transport.token.authorization();
     this.#http2 = transport
       .connect(target)
@@ -47,7 +50,10 @@ export class Connection implements Channel {
       .on("remoteSettings", () => (this.#hasSettings = true))
       // Its streams get the error too.
       .on("error", () => {})
-      .on("goaway", () => this.retire())
+      .on("goaway", () => {
+        this.#session?.releaseLease();
+        this.retire();
+      })
       .on("close", () => events.onClose(this));
     this.#http2.setTimeout(IDLE_MS, () => this.retire());
     // Its first message has the node's name and time, which the other calls need too.
@@ -127,7 +133,7 @@ export class Connection implements Channel {
   }
 
   #newSession(): Session {
-    return new Session(this, this.#transport.timeouts.writeTimeoutMs, (owners) => {
+    return new Session(this, this.#transport.timeouts.writeTimeoutMs, this.#leases, (owners) => {
       this.clock.record(owners.time);
       this.#events.onOwners(owners);
     });

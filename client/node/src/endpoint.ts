@@ -6,6 +6,8 @@ import { clearInterval, setInterval } from "node:timers";
 import { Connection, type ConnectionEvents } from "./connection.js";
 import { messageOf } from "./errors.js";
 import { Failure } from "./failure.js";
+import { LeaseKeeper } from "./lease-keeper.js";
+import type { NearCache } from "./near-cache.js";
 import type { Target, Transport } from "./transport.js";
 
 /** The node timeout is counted in ticks, so that a blocked event loop, which misses them, does not blame the node. */
@@ -18,6 +20,7 @@ const AVOID_MS = 5000;
 
 /** What an endpoint needs from its cluster. */
 export interface Surroundings {
+  nearCache: NearCache | undefined;
   /** Any group that the client uses. */
   probedGroup(): string;
   onSuspect(): void;
@@ -30,6 +33,7 @@ export class Endpoint {
   readonly #target: Target;
   readonly #transport: Transport;
   readonly #cluster: Surroundings;
+  readonly #leases: LeaseKeeper | undefined;
   /** With those that only finish their calls. */
   readonly #connections = new Set<Connection>();
   #current: Connection | undefined;
@@ -56,6 +60,7 @@ export class Endpoint {
     this.#target = target;
     this.#transport = transport;
     this.#cluster = cluster;
+    this.#leases = cluster.nearCache && new LeaseKeeper(cluster.nearCache, () => this.connection.session);
     // Calls can be routed to it only once it has told its name. The ticks end an attempt to connect that hangs.
     this.#connect();
     this.#events.onCall();
@@ -92,9 +97,11 @@ export class Endpoint {
     this.#failedAt = performance.now();
   }
 
-  /** Closes the connection once its calls have ended. */
-  disconnect(): void {
+  /** Releases the lease, and closes the connection once its calls have ended. */
+  async disconnect(): Promise<void> {
+    const released = this.#leases?.close();
     this.#current?.retire();
+    await released;
   }
 
   /** Another node seems to hang. If this one does too, both are given up together, and no call waits for each in turn. */
@@ -118,7 +125,7 @@ export class Endpoint {
 
   #connect(): Connection {
     this.#current?.retire();
-    this.#current = new Connection(this.#target, this.#transport, this.#events);
+    this.#current = new Connection(this.#target, this.#transport, this.#events, this.#leases);
     this.#connections.add(this.#current);
     return this.#current;
   }

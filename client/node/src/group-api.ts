@@ -7,8 +7,10 @@ import type { Cluster, Request } from "./cluster.js";
 import { CacheError, isUnavailable } from "./errors.js";
 import { reasonOf } from "./failure.js";
 import type { Entry } from "./format.js";
+import type { Copy } from "./lease.js";
 import { LoadAttempt } from "./load-attempt.js";
-import { entryOf, REMOVE_MATCHING } from "./messages.js";
+import { entryOf, remainingMsOf, REMOVE_MATCHING } from "./messages.js";
+import type { NearCache } from "./near-cache.js";
 import type { Timeouts } from "./options.js";
 import { OUTCOME_UNKNOWN, READ_THROUGH_ONLY, RemovalAttempts } from "./removal-attempts.js";
 import type { Reply } from "./session.js";
@@ -31,12 +33,19 @@ export type Collection = "keys" | "tags" | "prefixes";
 export class GroupApi {
   readonly group: string;
   readonly #cluster: Cluster;
+  readonly #nearCache: NearCache | undefined;
   readonly timeouts: Timeouts;
 
-  constructor(group: string, cluster: Cluster, timeouts: Timeouts) {
+  constructor(group: string, cluster: Cluster, timeouts: Timeouts, nearCache?: NearCache) {
     this.group = group;
     this.#cluster = cluster;
+    this.#nearCache = nearCache;
     this.timeouts = timeouts;
+  }
+
+  /** That of the near cache, if it may be served now. */
+  copyOf(key: string): Copy | undefined {
+    return this.#nearCache?.find(this.group, key);
   }
 
   /** Waits up to `waitMs` for another caller's load. */
@@ -61,11 +70,11 @@ export class GroupApi {
 
   async #get(key: string, waitMs: number, depth: number, uncounted: boolean): Promise<Answer> {
     const { group } = this;
-    const bytes = bytesOf(key);
+    const keyBytes = bytesOf(key);
     const end = performance.now() + waitMs;
     for (;;) {
       const deadlineMs = Math.max(1, Math.ceil(end - performance.now()));
-      const get = { group, key: bytes, depth, uncounted, deadlineMs };
+      const get = { group, key, keyBytes, depth, uncounted, deadlineMs };
       // The node's deadline comes first, so that it asks no call to load that the client has given up.
       const wait = { timeoutMs: deadlineMs + this.timeouts.nodeTimeoutMs };
       try {
@@ -173,7 +182,6 @@ function answerOf(reply: Reply): Answer {
     return { kind: "no value" };
   }
   const ageSeconds = Math.floor(reply.ageMs.toNumber() / 1000);
-  const expires = Object.hasOwn(reply, "ttlRemainingMs");
-  const ttlSeconds = expires ? Math.floor(reply.ttlRemainingMs.toNumber() / 1000) : Infinity;
+  const ttlSeconds = Math.floor(remainingMsOf(reply) / 1000);
   return { kind: "entry", entry, ageSeconds, ttlSeconds, isPrivate: reply.isPrivate };
 }

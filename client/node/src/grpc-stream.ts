@@ -73,12 +73,12 @@ export abstract class GrpcStream<Request, Response, A> implements OpenStream {
 
   /** Ends the stream once its work is done. */
   retire(): void {
-    this.#isRetired = true;
+    this.#refuseCalls();
     this.endIfDone();
   }
 
   fail(failure: Failure): void {
-    this.#isRetired = true;
+    this.#refuseCalls();
     this.#failure ??= failure;
     for (const id of this.#waiters.keys()) {
       this.settle(id, this.#failure);
@@ -87,6 +87,9 @@ export abstract class GrpcStream<Request, Response, A> implements OpenStream {
   }
 
   protected abstract receive(response: Response): void;
+
+  /** Called once, when it stops taking calls. */
+  protected onRetired(): void {}
 
   protected get isDone(): boolean {
     return this.#waiters.size === 0;
@@ -146,6 +149,13 @@ export abstract class GrpcStream<Request, Response, A> implements OpenStream {
     }
   }
 
+  #refuseCalls(): void {
+    if (!this.#isRetired) {
+      this.#isRetired = true;
+      this.onRetired();
+    }
+  }
+
   #flush(): void {
     const requests = this.#unsent;
     this.#unsent = [];
@@ -155,7 +165,9 @@ export abstract class GrpcStream<Request, Response, A> implements OpenStream {
     const bytes = frame(requests.map((request) => this.#method.request.encode(request).finish()));
     this.#stream.write(bytes);
     this.#sentBytes += bytes.length;
-    this.#isRetired ||= this.#sentBytes > MAX_SENT_BYTES;
+    if (this.#sentBytes > MAX_SENT_BYTES) {
+      this.#refuseCalls();
+    }
     this.endIfDone();
   }
 

@@ -7,7 +7,7 @@ import { CODES, Failure, reasonOf } from "./failure.js";
 import type { Entry, NewEntry } from "./format.js";
 import { entryOf, type GetResponse, type GetterRequest, type GetterResult } from "./messages.js";
 import type { Session } from "./session.js";
-import type { SourceView } from "./source-view.js";
+import type { Moment } from "./moment.js";
 
 /** The node passes no more of an error message on. */
 const MAX_MESSAGE_LENGTH = 1024;
@@ -43,7 +43,7 @@ export class LoadAttempt {
   }
 
   /** Whether nothing has invalidated the key since the view began. */
-  covers(view: SourceView): boolean {
+  covers(view: Moment): boolean {
     return view.ageMs < this.#maxViewAgeMs;
   }
 

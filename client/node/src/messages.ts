@@ -32,6 +32,11 @@ export function entryOf(response: GetResponse | null | undefined): Entry | undef
   return hasValue ? { contentType: response.contentType, body: response.value } : undefined;
 }
 
+/** Infinity if the value does not expire. */
+export function remainingMsOf(response: GetResponse): number {
+  return Object.hasOwn(response, "ttlRemainingMs") ? response.ttlRemainingMs.toNumber() : Infinity;
+}
+
 export interface NodeTime {
   process: Long;
   milliseconds: Long;
@@ -47,6 +52,7 @@ export interface SessionCalls {
   group: string;
   calls: { id: number; deadlineMs?: number; key?: Uint8Array; keys?: object }[];
   hasGetter: boolean;
+  borrow: boolean;
   finishesGetter: boolean;
   uncounted: boolean;
   depth: number;
@@ -64,10 +70,55 @@ export interface GetterResult {
   tags?: readonly string[];
 }
 
+export interface NearHits {
+  group: string;
+  hits: number;
+  keys: Uint8Array[];
+}
+
+export interface LeaseRequest {
+  heartbeat?: boolean;
+  acknowledged?: Long;
+  release?: boolean;
+  resumable?: boolean;
+  resume?: { leaseId: Uint8Array; attempt: number };
+  nearHits?: NearHits[];
+}
+
+export interface Invalidation {
+  sequence: Long;
+  group: string;
+  keys: Uint8Array[];
+  tags: string[];
+  prefixes: Uint8Array[];
+  wholeGroup: boolean;
+  recallBelow: Long;
+}
+
+export interface Renewal {
+  leaseMs: number;
+  nextHeartbeatMs: number;
+}
+
+export interface Loan {
+  callId: Long;
+  sequence: Long;
+  ttlMs: Long;
+  tags: string[];
+}
+
+export interface LeaseResponse {
+  invalidations: Invalidation[];
+  renewal: Renewal | null;
+  loans: Loan[];
+  leaseId: Uint8Array;
+}
+
 export interface SessionRequest {
   groups: SessionCalls[];
   canceled: number[];
   results: GetterResult[];
+  lease?: LeaseRequest;
 }
 
 export interface GetterRequest {
@@ -92,6 +143,7 @@ export interface SessionResponse {
   loads: GetterRequest[];
   canceledAttempts: Long[];
   readyAttempts: Long[];
+  lease: LeaseResponse | null;
 }
 
 export interface Attempt {

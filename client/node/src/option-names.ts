@@ -20,6 +20,7 @@ export const CLIENT_OPTIONS: OptionNames<ClientOptions> = {
   fallback: true,
   bypass: true,
   mode: true,
+  nearCacheBytes: true,
   repeatFailedRemovals: true,
   loadTimeoutMs: true,
   writeTimeoutMs: true,

@@ -16,6 +16,8 @@ export interface ClientOptions {
   bypass?: () => boolean;
   /** With `off`, the client sends nothing: reads run their function, and writes do nothing. Default: `on`. */
   mode?: "on" | "off";
+  /** The size of the near cache, for all groups with `nearCache: Leased` together. 0 turns it off. Default: 32 MiB. */
+  nearCacheBytes?: number;
   /** Whether a removal that has failed is repeated in the background. The call fails either way. Default: true. */
   repeatFailedRemovals?: boolean;
   /** The longest time that a load may take, and that a call waits for that of another. Default: 60,000. */
@@ -109,6 +111,11 @@ export function timeoutsOf(options: ClientOptions): Timeouts {
     checkInteger(name, value, 1, MAX_TIMEOUT_MS);
   }
   return timeouts;
+}
+
+export function nearCacheBytesOf({ nearCacheBytes = 32 << 20 }: ClientOptions): number {
+  checkInteger("nearCacheBytes", nearCacheBytes, 0, Number.MAX_SAFE_INTEGER);
+  return nearCacheBytes;
 }
 
 /** Returns the function that says whether a read or `set` skips the cache. */

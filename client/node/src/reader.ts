@@ -6,12 +6,13 @@ import { Batches } from "./batches.js";
 import { CacheError, messageOf } from "./errors.js";
 import type { Entry, Format } from "./format.js";
 import type { Answer, GroupApi } from "./group-api.js";
+import type { Copy } from "./lease.js";
 import type { LoadAttempt } from "./load-attempt.js";
+import { Moment } from "./moment.js";
 import { currentDepth, runNested } from "./nesting.js";
 import type { Report } from "./report.js";
 import type { Results } from "./results.js";
 import type { SameTicks } from "./same-tick.js";
-import { SourceView } from "./source-view.js";
 import { waitAtMost } from "./wait-at-most.js";
 
 /** Two builds that cannot decode each other's entries replace them only this often. */
@@ -61,6 +62,10 @@ export class Reader {
   }
 
   read<T>(read: Read<T>): Promise<T> {
+    const near = this.#nearHit(read.key, read.format);
+    if (near !== undefined) {
+      return this.#sameTicks.gets.joinAnswered().then(() => near.value);
+    }
     // On the path of a hit, objects are written out: V8 takes microseconds to add properties to a spread.
     const { subject, key, format, load, signal } = read as Read<unknown>;
     return new Promise((resolve, reject) => {
@@ -71,6 +76,11 @@ export class Reader {
   }
 
   async readIfCached<T>(key: string, format: Format<T>): Promise<Hit<T> | undefined> {
+    const near = this.#nearHit(key, format);
+    if (near !== undefined) {
+      await this.#sameTicks.gets.joinAnswered();
+      return { value: near.value, ttlSeconds: Math.floor(Math.max(near.copy.ttlMs - near.copy.sent.ageMs, 0) / 1000) };
+    }
     const answer = await this.#sameTicks.gets.join(this.#orMiss(this.#api.getIfCached(key)));
     if (answer.kind !== "entry") {
       return undefined;
@@ -90,6 +100,25 @@ export class Reader {
     if (ageSeconds >= MIN_AGE_TO_REPLACE_SECONDS && !this.#replacing.has(key)) {
       void this.#remove(key);
     }
+  }
+
+  /** The near cache keeps values encoded, so each caller gets its own. */
+  #nearHit<T>(key: string, format: Format<T>): { value: T; copy: Copy } | undefined {
+    const copy = this.#api.copyOf(key);
+    if (copy === undefined) {
+      return undefined;
+    }
+    let value;
+    try {
+      value = format.decode(copy);
+    } catch {
+      // The read of the node's entry reports and replaces it.
+      return undefined;
+    }
+    copy.lease.countHit(copy, key);
+    this.#report.stats.hits++;
+    this.#report.stats.nearHits++;
+    return { value, copy };
   }
 
   async #serveOrReject(calls: Call[]): Promise<void> {
@@ -188,7 +217,7 @@ export class Reader {
   /** Runs the call's function and settles the call. Returns the entry if others can share it. */
   async #load(call: Call, attempt: LoadAttempt | undefined): Promise<Entry | undefined> {
     this.#report.stats[attempt === undefined ? "directLoads" : "loads"]++;
-    const view = new SourceView();
+    const view = new Moment();
     let value;
     try {
       value = await runNested(call.depth, call.load);

@@ -7,6 +7,8 @@ import { type WarningHandler, Warnings } from "./warnings.js";
 export interface Stats {
   /** Calls that got a cached value, or the result of another call's load. */
   hits: number;
+  /** Those of them that the near cache has answered. */
+  nearHits: number;
   /** Runs of a function that a node has asked for. */
   loads: number;
   /** Other runs of a function, whose results are not cached. */
@@ -35,6 +37,7 @@ type Problem = "uncacheable" | "undecodable" | "lostResults" | "unavailable" | "
 export class Report {
   readonly stats: Stats = {
     hits: 0,
+    nearHits: 0,
     loads: 0,
     directLoads: 0,
     uncacheable: 0,

@@ -5,7 +5,7 @@ import type { NewEntry } from "./format.js";
 import type { GroupApi } from "./group-api.js";
 import type { Delivery, LoadAttempt } from "./load-attempt.js";
 import type { Report } from "./report.js";
-import type { SourceView } from "./source-view.js";
+import type { Moment } from "./moment.js";
 import { TtlCheck } from "./ttl-check.js";
 import { waitAtMost } from "./wait-at-most.js";
 
@@ -37,7 +37,7 @@ export class Results {
   }
 
   /** `view` began before the value was read. Without one, a late result is lost. */
-  async deliver(subject: string, key: string, attempt: LoadAttempt, entry: NewEntry, view?: SourceView): Promise<void> {
+  async deliver(subject: string, key: string, attempt: LoadAttempt, entry: NewEntry, view?: Moment): Promise<void> {
     const delivery = await attempt.complete(entry);
     if (delivery.outcome === "accepted" || delivery.outcome === "sent" || view === undefined) {
       return this.#conclude(subject, key, entry, delivery);
@@ -46,7 +46,7 @@ export class Results {
     await waitAtMost(MAX_LATE_WAIT_MS, concluded);
   }
 
-  async #deliverLate(key: string, entry: NewEntry, view: SourceView): Promise<Delivery> {
+  async #deliverLate(key: string, entry: NewEntry, view: Moment): Promise<Delivery> {
     for (let gets = 0; gets < MAX_LATE_GETS && view.ageMs < MAX_VIEW_AGE_MS; gets++) {
       let answer;
       try {

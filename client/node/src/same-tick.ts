@@ -39,6 +39,15 @@ export class SameTick {
     }
   }
 
+  /**
+   * The same for a read that has its answer already. It also waits for a turn of the event loop: a loop of near hits
+   * would otherwise keep the process from all I/O, and so from acknowledging invalidations.
+   */
+  joinAnswered(): Promise<void> {
+    const answers = this.#starting ?? this.#startTick();
+    return (answers.nextTurn ??= this.join(new Promise((resolve) => setImmediate(resolve))));
+  }
+
   #startTick(): Answers {
     const answers = new Answers(this.#requests);
     this.#starting = answers;
@@ -57,6 +66,7 @@ export class SameTick {
 /** Those of one tick. */
 class Answers {
   missing = 0;
+  nextTurn: Promise<void> | undefined;
   readonly #requests: Requests;
   readonly #start = performance.now();
   readonly #held: (() => void)[] = [];

@@ -2,17 +2,23 @@
 
 import { type Failure, failureOf, reasonOf } from "./failure.js";
 import { type Channel, GrpcStream, type Wait } from "./grpc-stream.js";
+import type { LeaseKeeper } from "./lease-keeper.js";
+import type { Borrowing } from "./lease.js";
 import { LoadAttempt } from "./load-attempt.js";
 import {
+  entryOf,
   type GetResponse,
   type GetterRequest,
   type GetterResult,
+  type LeaseRequest,
+  type Loan,
   type Owners,
   SESSION,
   type SessionCalls,
   type SessionRequest,
   type SessionResponse,
 } from "./messages.js";
+import { Moment } from "./moment.js";
 
 /** With one more call or result, a message stays below the node's limit of 256 KiB. */
 const FULL_MESSAGE_BYTES = 128 << 10;
@@ -21,7 +27,8 @@ const ITEM_BYTES = 512;
 
 export interface Get {
   group: string;
-  key: Uint8Array;
+  key: string;
+  keyBytes: Uint8Array;
   depth: number;
   /** True if it is no read of the application. */
   uncounted: boolean;
@@ -32,35 +39,52 @@ export interface Get {
 /** `null` answers a probe, or says that an attempt is ready or canceled. */
 export type Reply = GetResponse | LoadAttempt | null;
 
+/** What has arrived for a Get that is not answered yet. */
+interface OpenGet extends Borrowing {
+  loan: Loan | undefined;
+  /** Those so far of a large value. */
+  parts: Uint8Array[] | undefined;
+}
+
 export class Session extends GrpcStream<SessionRequest, SessionResponse, Reply> {
   readonly #onOwners: (owners: Owners) => void;
   readonly #resultWait: Wait;
+  readonly #leases: LeaseKeeper | undefined;
   #lastGroup = "";
   #lastId = 0;
   #unsentBytes = 0;
+  /** When the request was begun that is sent next. */
+  #unsentSince = new Moment();
   readonly #attempts = new Map<number, LoadAttempt>();
   readonly #attemptsByCall = new Map<number, LoadAttempt>();
-  /** The parts so far of large values, by call. */
-  readonly #parts = new Map<number, Uint8Array[]>();
+  readonly #gets = new Map<number, OpenGet>();
 
-  constructor(channel: Channel, resultTimeoutMs: number, onOwners: (owners: Owners) => void) {
+  constructor(
+    channel: Channel,
+    resultTimeoutMs: number,
+    leases: LeaseKeeper | undefined,
+    onOwners: (owners: Owners) => void,
+  ) {
     super(channel, SESSION);
     this.#resultWait = { timeoutMs: resultTimeoutMs };
+    this.#leases = leases;
     this.#onOwners = onOwners;
   }
 
   /** Returns the node's answer, or its request to load the key. */
-  get({ group, key, depth, uncounted, deadlineMs }: Get, wait: Wait): Promise<Reply> {
+  get({ group, key, keyBytes, depth, uncounted, deadlineMs }: Get, wait: Wait): Promise<Reply> {
     const id = ++this.#lastId;
     this.#lastGroup = group;
-    this.#callsOf(group, depth, uncounted, key.length).push({ id, deadlineMs, key });
+    const borrow = !uncounted && this.#leases?.borrow(this, group, key) === true;
+    this.#callsOf(group, depth, uncounted, borrow, keyBytes.length).push({ id, deadlineMs, key: keyBytes });
+    this.#gets.set(id, { group, key, sent: this.#unsentSince, loan: undefined, parts: undefined });
     return this.wait(id, wait);
   }
 
   /** A node answers a call without keys at once, after it has read all that was sent before. */
   async probe(wait = this.#resultWait, group = this.#lastGroup): Promise<void> {
     const id = ++this.#lastId;
-    this.#callsOf(group, 0, false, 0).push({ id, keys: {} });
+    this.#callsOf(group, 0, false, false, 0).push({ id, keys: {} });
     try {
       await this.wait(id, wait);
     } catch (error) {
@@ -77,6 +101,16 @@ export class Session extends GrpcStream<SessionRequest, SessionResponse, Reply> 
     this.#requestFor(bytes + tagBytes).results.push(result);
   }
 
+  /** In a message of its own, which the calls that follow can share. */
+  sendLease(lease: LeaseRequest): void {
+    this.#startRequest().lease = lease;
+  }
+
+  /** The node or a proxy is about to close the connection. */
+  releaseLease(): void {
+    this.#leases?.releaseFrom(this);
+  }
+
   /** Waits until the attempt is ready or canceled, or its call is answered. */
   nextEvent(attempt: LoadAttempt): Promise<Reply> {
     return this.wait(attempt.callId, this.#resultWait);
@@ -86,7 +120,7 @@ export class Session extends GrpcStream<SessionRequest, SessionResponse, Reply> 
   forget(attempt: LoadAttempt): void {
     if (this.#attempts.delete(attempt.id)) {
       this.#attemptsByCall.delete(attempt.callId);
-      this.#parts.delete(attempt.callId);
+      this.#gets.delete(attempt.callId);
       this.settle(attempt.callId, null);
       if (attempt.answer === undefined) {
         this.#requestFor(0).canceled.push(attempt.callId);
@@ -104,7 +138,20 @@ export class Session extends GrpcStream<SessionRequest, SessionResponse, Reply> 
     return super.isDone && this.#attempts.size === 0;
   }
 
+  protected override onRetired(): void {
+    this.#leases?.leave(this);
+  }
+
   protected receive(response: SessionResponse): void {
+    if (response.lease) {
+      this.#leases?.handle(this, response.lease);
+      for (const loan of response.lease.loans) {
+        const get = this.#gets.get(loan.callId.toNumber());
+        if (get !== undefined) {
+          get.loan = loan;
+        }
+      }
+    }
     if (response.owners) {
       this.#onOwners(response.owners);
     }
@@ -120,10 +167,11 @@ export class Session extends GrpcStream<SessionRequest, SessionResponse, Reply> 
     }
     for (const answer of response.answers) {
       const id = answer.id.toNumber();
-      if (Object.hasOwn(answer, "part")) {
-        this.#parts.set(id, [...(this.#parts.get(id) ?? []), answer.part]);
-      } else {
-        this.#answer(id, answer.failure ? failureOf(answer.failure) : answer.get);
+      const get = this.#gets.get(id);
+      if (!Object.hasOwn(answer, "part")) {
+        this.#answer(id, get, answer.failure ? failureOf(answer.failure) : answer.get);
+      } else if (get !== undefined) {
+        (get.parts ??= []).push(answer.part);
       }
     }
     // After the answers, because this cancels the calls that have none.
@@ -134,6 +182,7 @@ export class Session extends GrpcStream<SessionRequest, SessionResponse, Reply> 
       }
     }
     if (response.closing) {
+      this.releaseLease();
       this.retire();
     }
   }
@@ -151,11 +200,15 @@ export class Session extends GrpcStream<SessionRequest, SessionResponse, Reply> 
     }
   }
 
-  #answer(id: number, answer: GetResponse | Failure | null): void {
-    const parts = this.#parts.get(id);
-    this.#parts.delete(id);
-    if (parts !== undefined && answer !== null && "value" in answer) {
-      answer.value = Buffer.concat([...parts, answer.value]);
+  #answer(id: number, get: OpenGet | undefined, answer: GetResponse | Failure | null): void {
+    this.#gets.delete(id);
+    if (get !== undefined && answer !== null && "value" in answer) {
+      if (get.parts !== undefined) {
+        answer.value = Buffer.concat([...get.parts, answer.value]);
+      }
+      if (get.loan !== undefined && entryOf(answer) !== undefined) {
+        this.#leases?.store(this, get, answer, get.loan);
+      }
     }
     const attempt = this.#attemptsByCall.get(id);
     if (attempt !== undefined && answer !== null) {
@@ -164,11 +217,11 @@ export class Session extends GrpcStream<SessionRequest, SessionResponse, Reply> 
     this.settle(id, answer);
   }
 
-  #callsOf(group: string, depth: number, uncounted: boolean, keyBytes: number): SessionCalls["calls"] {
+  #callsOf(group: string, depth: number, uncounted: boolean, borrow: boolean, keyBytes: number): SessionCalls["calls"] {
     const { groups } = this.#requestFor(3 * group.length + keyBytes);
     let last = groups.at(-1);
-    if (last?.group !== group || last.depth !== depth || last.uncounted !== uncounted) {
-      last = { group, calls: [], hasGetter: true, finishesGetter: true, uncounted, depth };
+    if (last?.group !== group || last.depth !== depth || last.uncounted !== uncounted || last.borrow !== borrow) {
+      last = { group, calls: [], hasGetter: true, borrow, finishesGetter: true, uncounted, depth };
       groups.push(last);
     }
     return last.calls;
@@ -177,11 +230,17 @@ export class Session extends GrpcStream<SessionRequest, SessionResponse, Reply> 
   #requestFor(bytes: number): SessionRequest {
     let request = this.unsent;
     if (request === undefined || this.#unsentBytes >= FULL_MESSAGE_BYTES) {
-      request = { groups: [], canceled: [], results: [] };
-      this.send(request);
-      this.#unsentBytes = 0;
+      request = this.#startRequest();
     }
     this.#unsentBytes += ITEM_BYTES + bytes;
+    return request;
+  }
+
+  #startRequest(): SessionRequest {
+    const request = { groups: [], canceled: [], results: [], lease: undefined };
+    this.send(request);
+    this.#unsentBytes = 0;
+    this.#unsentSince = new Moment();
     return request;
   }
 }

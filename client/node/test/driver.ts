@@ -16,9 +16,10 @@ const TEXT: Codec<string> = {
 /** A function cannot say "not found", so it returns this, which is not stored. */
 const MISSING = "";
 
-const [addresses = "", name = ""] = process.argv.slice(2);
+const [addresses = "", name = "", nearBytes = "0"] = process.argv.slice(2);
 const client = new Client(addresses, {
   fallback: false,
+  nearCacheBytes: Number(nearBytes),
   loadTimeoutMs: CALL_TIMEOUT_MS,
   writeTimeoutMs: Number(process.env.WRITE_TIMEOUT_MS ?? CALL_TIMEOUT_MS),
 });
@@ -54,7 +55,7 @@ async function call([verb, key = "", value = "", ttl]: string[]): Promise<string
       return [found === undefined ? "missing" : `=${found}`];
     }
     case "hits":
-      return [String(group.stats().hits)];
+      return [String(group.stats().nearHits)];
     case "set":
       await group.set(key, value, optionsOf(key));
       return [];

@@ -79,7 +79,7 @@ test("both forms have types, and the package has no further dependencies", async
   const lock = JSON.parse(readFileSync(join(application, "package-lock.json"), "utf8"));
   assert.deepEqual(Object.keys(lock.packages), [
     "",
-    ...["groupcache-client", "long", "protobufjs", "xxhash-wasm"].map((name) => `node_modules/${name}`),
+    ...["groupcache-client", "long", "lru-cache", "protobufjs", "xxhash-wasm"].map((name) => `node_modules/${name}`),
   ]);
 });
 

@@ -31,6 +31,8 @@ groups:
   - { name: tolerant, maxBytes: 16Mi, loader: Caller, loadTimeoutMilliseconds: 60000,
       ttlSeconds: 600, staleIfErrorSeconds: 600 }
   - { name: large, maxBytes: 64Mi, maxValueBytes: 2Mi, loader: Caller, loadTimeoutMilliseconds: 60000 }
+  - { name: near, maxBytes: 16Mi, loader: Caller, loadTimeoutMilliseconds: 60000, nearCache: Leased }
+  - { name: counted, maxBytes: 16Mi, loader: Caller, loadTimeoutMilliseconds: 60000, nearCache: Leased }
   - { name: locks, maxBytes: 16Mi, loader: None, copies: 1, eviction: Allowed }
 `;
 

@@ -10,11 +10,12 @@ import type { Client } from "groupcache-client";
 
 import { connect, PATIENT } from "./ring.js";
 import { ring } from "./shared-ring.js";
-import { mustNotRun } from "./waiting.js";
+import { mustNotRun, waitUntil } from "./waiting.js";
 
 /** Loads the package as Jest does. Its sandbox has no timers at all, and `nextTick` never calls back. */
 function loadInSandbox() {
-  const sandbox = createContext({ Buffer, TextDecoder, URL, process: { nextTick() {} } });
+  const on = () => ({ on, off: on });
+  const sandbox = createContext({ Buffer, TextDecoder, URL, process: { nextTick() {}, on, off: on } });
   const modules = new Map<string, object>();
   function load(name: string): unknown {
     if (!name.startsWith("./")) {
@@ -48,6 +49,9 @@ test("reads work in a sandbox with fake timers, and cache its dates and the data
   ];
   await Promise.all([group.getOrLoad("sandbox", () => value), group.getOrLoad("beside it", () => 1)]);
   assert.deepEqual(structuredClone(await group.getOrLoad("sandbox", mustNotRun)), structuredClone(value));
+  const near = client.group("near");
+  await waitUntil(async () => (await near.getOrLoad("sandbox", () => true)) && near.stats().nearHits > 0);
+  await client.close();
   assert.equal(warnings.length, 0);
 
   const unreachable = new exported.Client(`${ring.ips[0]}:1`, { fallback: false, onWarning() {} }).group("files");

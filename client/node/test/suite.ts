@@ -3,6 +3,8 @@
 import "./values.test.js";
 import "./calls.test.js";
 import "./sessions.test.js";
+import "./near-cache.test.js";
+import "./leases.test.js";
 import "./previous-release.test.js";
 import "./late-results.test.js";
 import "./options.test.js";
