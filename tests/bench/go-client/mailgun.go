@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"errors"
-	"net"
 	"net/http"
 	"os"
 	"time"
@@ -16,17 +15,11 @@ import (
 )
 
 func startMailgun(count int) system {
-	s := new(servers)
+	var s launch.Servers
 	peers := must(launch.FreeAddresses(launch.Loopback, count))
 	for _, peer := range peers {
-		s.start(must(os.Executable()), append([]string{"-mailgun-peer", peer}, peers...)...)
-		waitFor("a peer", func() error {
-			connection, err := net.Dial("tcp", peer)
-			if err != nil {
-				return err
-			}
-			return connection.Close()
-		})
+		check(s.Start(must(os.Executable()), append([]string{"-mailgun-peer", peer}, peers...)...))
+		check(launch.AwaitListener(peer))
 	}
 	newPool("", peers)
 	refuse := func(context.Context, string, groupcache.Sink) error { return errors.New("the owner did not respond") }

@@ -26,7 +26,7 @@ type client struct {
 	get  get
 	// The Gets so far that were served without a network. It is nil without a near cache.
 	nearHits func() int64
-	servers  *servers
+	servers  launch.Servers
 }
 
 // A system returns a client whose near cache holds this many keys.
@@ -122,7 +122,7 @@ func compare(w workload, systems []system, rounds, gets int) {
 	baseline := median(results[w.baseline]).total()
 	for _, c := range clients {
 		r := median(results[c.name])
-		fmt.Printf("| %s | %d | %s | %.2f | %.2f | %.2f | %.0f%% | %.2f |\n", w.name, len(c.servers.processes), c.name,
+		fmt.Printf("| %s | %d | %s | %.2f | %.2f | %.2f | %.0f%% | %.2f |\n", w.name, len(c.servers), c.name,
 			r.clientMicros, r.serverMicros, r.allocations, 100*r.nearHits, r.total()/baseline)
 	}
 }

@@ -15,6 +15,9 @@ import (
 	"runtime/pprof"
 	"slices"
 	"sync"
+	"time"
+
+	"groupcache.dev/benchmarks/launch"
 )
 
 const (
@@ -64,6 +67,10 @@ func (r round) total() float64 {
 	return r.clientMicros + r.serverMicros
 }
 
+func micros(duration time.Duration) float64 {
+	return duration.Seconds() * 1e6
+}
+
 func median(rounds []round) round {
 	slices.SortFunc(rounds, func(a, b round) int { return cmp.Compare(a.total(), b.total()) })
 	return rounds[len(rounds)/2]
@@ -104,8 +111,8 @@ func totalsOf(c client) round {
 	var memory runtime.MemStats
 	runtime.ReadMemStats(&memory)
 	totals := round{
-		clientMicros: cpuMicros(os.Getpid()),
-		serverMicros: c.servers.cpuMicros(),
+		clientMicros: micros(must(launch.CPUTime(os.Getpid()))),
+		serverMicros: micros(must(c.servers.CPUTime())),
 		allocations:  float64(memory.Mallocs),
 	}
 	if c.nearHits != nil {

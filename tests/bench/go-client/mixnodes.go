@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"regexp"
-	"strconv"
 	"strings"
 
 	"groupcache.dev/benchmarks/launch"
@@ -22,8 +21,6 @@ loaders: [{ name: source, timeoutMilliseconds: 10000, http: { url: '%s/{key}' } 
 
 // The calls between nodes for reads and for the membership.
 var unrelatedCall = regexp.MustCompile(`call="(fetch|peek|relay|beat|snapshot|announce|follow|describe|list_page)`)
-
-const directWritesGauge = "groupcache_direct_writes"
 
 type directWrites int
 
@@ -50,10 +47,9 @@ func (setup nodeSetup) start(count int, directory, sourceURL string) nodeProcess
 		config += "invalidation: { directWrites: Disabled }\n"
 	}
 	nodes := launchNodes(setup.binary, count, directory, config, launch.Joined)
-	awaitGauge(nodes.admin, `groupcache_members{state="active"}`, count)
-	awaitGauge(nodes.admin, "groupcache_serving_copies", 1)
+	check(nodes.AwaitCaching())
 	if setup.writesDirectly(nodes) {
-		awaitGauge(nodes.admin, directWritesGauge, 1)
+		check(nodes.AwaitGauge(launch.DirectWritesGauge, 1))
 	}
 	return nodes
 }
@@ -63,46 +59,18 @@ func (setup nodeSetup) writesDirectly(nodes nodeProcesses) bool {
 	if setup.direct != directUnknown {
 		return setup.direct == directOn
 	}
-	_, hasGauge := must(scrape(nodes.admin[0]))[directWritesGauge]
+	_, hasGauge := must(launch.Scrape(nodes.Admin[0]))[launch.DirectWritesGauge]
 	return hasGauge
-}
-
-func awaitGauge(admin []string, series string, want int) {
-	for _, address := range admin {
-		waitFor(series, func() error {
-			metrics, err := scrape(address)
-			if err == nil && metrics[series] != float64(want) {
-				return fmt.Errorf("it is %v at %s", metrics[series], address)
-			}
-			return err
-		})
-	}
 }
 
 func peerCallsOfWrites(admin []string) float64 {
 	sum := 0.0
 	for _, address := range admin {
-		for series, count := range must(scrape(address)) {
+		for series, count := range must(launch.Scrape(address)) {
 			if strings.HasPrefix(series, "groupcache_peer_requests_total{") && !unrelatedCall.MatchString(series) {
 				sum += count
 			}
 		}
 	}
 	return sum
-}
-
-// scrape returns the value of each series.
-func scrape(address string) (map[string]float64, error) {
-	text, err := request(http.DefaultClient, http.MethodGet, "http://"+address+"/metrics", nil)
-	if err != nil {
-		return nil, err
-	}
-	metrics := make(map[string]float64)
-	for line := range strings.SplitSeq(string(text), "\n") {
-		series, rest, _ := strings.Cut(line, " ")
-		if number, err := strconv.ParseFloat(rest, 64); err == nil {
-			metrics[series] = number
-		}
-	}
-	return metrics, nil
 }

@@ -120,7 +120,7 @@ func (p mixPlan) run(directory string) {
 		for _, setup := range p.setups {
 			nodes := setup.start(size, directory, source.URL)
 			p.compareNodes(setup, nodes, rows)
-			nodes.servers.stop()
+			nodes.servers.Stop()
 		}
 		for _, row := range rows {
 			printRow(row.cells)
@@ -153,7 +153,7 @@ func printRow(cells []string) {
 
 func (p mixPlan) measureRedis(size int, directory string) map[mixWorkload]float64 {
 	s, addresses := startRedisCluster(size, directory)
-	defer s.stop()
+	defer s.Stop()
 	redis := newRedisStore(addresses)
 	defer redis.close()
 	meter := newMixMeter(s, nil, redis)
@@ -165,14 +165,14 @@ func (p mixPlan) measureRedis(size int, directory string) map[mixWorkload]float6
 }
 
 func (p mixPlan) compareNodes(setup nodeSetup, nodes nodeProcesses, rows []*mixRow) {
-	filler := newGoStore(nodes.data)
+	filler := newGoStore(nodes.Data)
 	defer filler.close()
-	meter := newMixMeter(nodes.servers, nodes.admin, filler)
+	meter := newMixMeter(nodes.servers, nodes.Admin, filler)
 	var hotCopiesEnd time.Time
 	for _, row := range rows {
 		time.Sleep(time.Until(hotCopiesEnd))
 		w := row.workload
-		s := nodeClients[row.via](nodes.data)
+		s := nodeClients[row.via](nodes.Data)
 		busy := meter.medianRound(s, w, p.rounds, p.operations)
 		alone := meter.round(s, mixes[w.mix].onlyWrites().sample(skews[w.keys], sequentialWrites), 1)
 		s.close()

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"groupcache.dev/benchmarks/launch"
 )
 
 const (
@@ -86,7 +88,7 @@ type mixCost struct {
 
 // A mixMeter measures one cluster.
 type mixMeter struct {
-	servers *servers
+	servers launch.Servers
 	// Empty for Redis.
 	admin []string
 	// It caches each key at its owner.
@@ -94,13 +96,13 @@ type mixMeter struct {
 	idleMicrosPerSecond float64
 }
 
-func newMixMeter(s *servers, admin []string, filler store) mixMeter {
+func newMixMeter(s launch.Servers, admin []string, filler store) mixMeter {
 	// The first Remove in a new cluster waits for the leases that earlier processes might have granted.
-	perform(filler, mix{removes: 1}.sample(0, 10*len(s.processes)), callers)
+	perform(filler, mix{removes: 1}.sample(0, 10*len(s)), callers)
 	start := time.Now()
-	before := s.cpuMicros()
+	before := micros(must(s.CPUTime()))
 	time.Sleep(idleSampleTime)
-	idle := (s.cpuMicros() - before) / time.Since(start).Seconds()
+	idle := (micros(must(s.CPUTime())) - before) / time.Since(start).Seconds()
 	return mixMeter{servers: s, admin: admin, filler: filler, idleMicrosPerSecond: idle}
 }
 
@@ -117,7 +119,7 @@ func (m mixMeter) medianRound(s store, w mixWorkload, rounds, operations int) mi
 	for range 1 + rounds {
 		m.fill()
 		sample := mixes[w.mix].sample(skews[w.keys], operations)
-		costs = append(costs, m.round(s, sample, callersPerServer*len(m.servers.processes)))
+		costs = append(costs, m.round(s, sample, callersPerServer*len(m.servers)))
 	}
 	// The first round opens connections.
 	costs = costs[1:]
@@ -128,9 +130,9 @@ func (m mixMeter) medianRound(s store, w mixWorkload, rounds, operations int) mi
 func (m mixMeter) round(s store, operations []operation, callers int) mixCost {
 	callsBefore := peerCallsOfWrites(m.admin)
 	start := time.Now()
-	before := m.servers.cpuMicros()
+	before := micros(must(m.servers.CPUTime()))
 	perform(s, operations, callers)
-	used := m.servers.cpuMicros() - before - m.idleMicrosPerSecond*time.Since(start).Seconds()
+	used := micros(must(m.servers.CPUTime())) - before - m.idleMicrosPerSecond*time.Since(start).Seconds()
 	cost := mixCost{micros: used / float64(len(operations))}
 	writes := 0
 	for _, o := range operations {

@@ -13,8 +13,6 @@ import (
 	groupcache "groupcache.example/client/go"
 )
 
-const zones = 3
-
 const configuration = `
 resources: { limits: { memory: 512Mi } }
 groups: [{ name: bench, maxBytes: 64Mi, ttlSeconds: 3600, loader: Caller, nearCache: Leased }]
@@ -26,32 +24,25 @@ func load(context.Context, string) (groupcache.Loaded[[]byte], error) {
 
 // A cluster has cached all keys.
 type cluster struct {
-	servers *servers
+	servers launch.Servers
 	address string
 	// The size of a key and its value in a near cache.
 	entryBytes int64
 }
 
 type nodeProcesses struct {
-	servers *servers
-	data    []string
-	admin   []string
+	launch.Nodes
+	servers launch.Servers
 }
 
 func launchNodes(binary string, count int, directory, config string, membership launch.Membership) nodeProcesses {
 	nodes := must(launch.PrepareNodes(count, launch.Loopback, directory, config))
-	s := new(servers)
-	for i := range count {
-		zone := fmt.Sprint("--zone=zone-", i%zones)
-		machine := fmt.Sprint("--machine=machine-", i)
-		s.start(binary, append(nodes.Flags(i, membership), zone, machine, "--log=error")...)
-	}
-	return nodeProcesses{servers: s, data: nodes.Data, admin: nodes.Admin}
+	return nodeProcesses{Nodes: nodes, servers: must(nodes.Start(binary, membership))}
 }
 
 func startNodes(binary string, count int, directory string) cluster {
 	nodes := launchNodes(binary, count, directory, configuration, launch.Static)
-	address := strings.Join(nodes.data, ",")
+	address := strings.Join(nodes.Data, ",")
 	c := connect(address)
 	defer c.Close()
 	entryBytes := fill(groupcache.NewGroup(c, "bench", groupcache.Bytes()).WithNearCache(64 << 20))
@@ -73,7 +64,7 @@ func (nodes cluster) system() system {
 	}
 }
 
-func clientOf(c *groupcache.Client, nearBytes int64, s *servers) client {
+func clientOf(c *groupcache.Client, nearBytes int64, s launch.Servers) client {
 	group := groupcache.NewGroup(c, "bench", groupcache.Bytes()).WithNearCache(nearBytes)
 	nearHits := func() int64 { return int64(group.Stats().NearHits) }
 	return client{name: "this", servers: s, nearHits: nearHits, get: func(key string) (int, error) {

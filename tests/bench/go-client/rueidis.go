@@ -23,14 +23,14 @@ const (
 )
 
 // startRedisCluster also returns the addresses of the servers.
-func startRedisCluster(count int, directory string) (*servers, []string) {
-	s := new(servers)
+func startRedisCluster(count int, directory string) (launch.Servers, []string) {
+	var s launch.Servers
 	addresses := must(launch.FreeAddresses(launch.Loopback, count))
 	ports := portsOf(addresses)
 	busPorts := portsOf(must(launch.FreeAddresses(launch.Loopback, count)))
 	for i, port := range ports {
-		s.start("redis-server", "--bind", launch.Loopback, "--port", port, "--cluster-port", busPorts[i],
-			"--cluster-enabled", "yes", "--dir", directory, "--cluster-config-file", port+".conf", "--save", "")
+		check(s.Start("redis-server", "--bind", launch.Loopback, "--port", port, "--cluster-port", busPorts[i],
+			"--cluster-enabled", "yes", "--dir", directory, "--cluster-config-file", port+".conf", "--save", ""))
 	}
 	for i, port := range ports {
 		first := strconv.Itoa(redisSlots * i / count)
@@ -75,7 +75,7 @@ func startRedis(count int, directory string) system {
 	}
 }
 
-func cachingRueidis(s *servers, addresses []string, nearKeys int) client {
+func cachingRueidis(s launch.Servers, addresses []string, nearKeys int) client {
 	size := nearKeys * rueidisEntryBytes / len(addresses)
 	r := must(rueidis.NewClient(rueidis.ClientOption{InitAddress: addresses, CacheSizeEachConn: size}))
 	var hits atomic.Int64

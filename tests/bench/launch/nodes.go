@@ -8,10 +8,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
-const seeds = 3
+const (
+	seeds = 3
+	zones = 3
+)
 
 // Membership is how nodes find each other.
 type Membership int
@@ -74,6 +78,18 @@ func (n Nodes) Flags(index int, membership Membership) []string {
 		members = append(members, nodeName(i)+"="+address)
 	}
 	return append(flags, "--members="+strings.Join(members, ","))
+}
+
+// Start runs the nodes in three zones, each with these further flags.
+func (n Nodes) Start(binary string, membership Membership, flags ...string) (Servers, error) {
+	var servers Servers
+	for i := range n.Data {
+		own := []string{fmt.Sprint("--zone=zone-", i%zones), fmt.Sprint("--machine=machine-", i), "--log=error"}
+		if err := servers.Start(binary, slices.Concat(n.Flags(i, membership), own, flags)...); err != nil {
+			return nil, err
+		}
+	}
+	return servers, nil
 }
 
 func nodeName(index int) string {

@@ -5,6 +5,7 @@ package launch
 import (
 	"context"
 	"fmt"
+	"net"
 	"time"
 )
 
@@ -36,4 +37,15 @@ func Sleep(ctx context.Context, duration time.Duration) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+}
+
+// AwaitListener waits until a server accepts connections.
+func AwaitListener(address string) error {
+	return WaitFor(context.Background(), address, func() error {
+		connection, err := net.Dial("tcp", address)
+		if err != nil {
+			return err
+		}
+		return connection.Close()
+	})
 }
