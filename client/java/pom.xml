@@ -195,7 +195,7 @@
         </property>
       </activation>
       <modules>
-        <module>../../tests/bench/spring</module>
+        <module>../../tests/bench/functions/spring</module>
       </modules>
     </profile>
   </profiles>
