@@ -71,22 +71,22 @@ func startCluster(binary string, size int, directWrites bool) *cluster {
 }
 
 // settle waits for direct writes, and then measures the idle nodes, once.
-func (c *cluster) settle() {
+func (c *cluster) settle(sampleTime time.Duration) {
 	if c.directWrites {
 		check(c.addresses.AwaitGauge(launch.DirectWritesGauge, 1))
 	}
 	if c.nodes.idle == 0 {
-		c.nodes.idle = idleCores(c.nodes.servers)
+		c.nodes.idle = idleCores(c.nodes.servers, sampleTime)
 	}
 }
 
 // idleCores returns the lowest of several samples, because work that earlier calls have left is not idle time.
-func idleCores(servers launch.Servers) float64 {
+func idleCores(servers launch.Servers, sampleTime time.Duration) float64 {
 	var samples []float64
 	for range 3 {
 		start := time.Now()
 		before := must(servers.CPUTime())
-		time.Sleep(time.Second)
+		time.Sleep(sampleTime)
 		samples = append(samples, (must(servers.CPUTime())-before).Seconds()/time.Since(start).Seconds())
 	}
 	return slices.Min(samples)

@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"time"
 )
 
 // No ID is used in two workloads.
@@ -29,6 +30,11 @@ func (p plan) compare(l language, c *cluster) []result {
 	redis := startDriver(l, redisCache, &c.redis)
 	defer redis.stop()
 
+	idleSampleTime := time.Second
+	if p.quick {
+		l.warmUps = 0
+		idleSampleTime /= 10
+	}
 	var pairs []pair
 	for _, r := range p.rows {
 		r.calls *= l.factor
@@ -41,12 +47,12 @@ func (p plan) compare(l language, c *cluster) []result {
 		}
 		pairs = append(pairs, pair{ours: newWorkload(r, ours), redis: newWorkload(r, redis)})
 	}
-	for pass := 0; pass < l.warmUps && !p.quick; pass++ {
+	for range l.warmUps {
 		for _, both := range pairs {
 			both.round()
 		}
 	}
-	c.settle()
+	c.settle(idleSampleTime)
 	var results []result
 	for _, both := range pairs {
 		// It fills the caches of the CPU, and the near cache.
