@@ -9,7 +9,7 @@ import static dev.groupcache.Calls.resultOf;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import dev.groupcache.GroupcacheException.Kind;
-import dev.groupcache.ScriptedNodes.Unary;
+import dev.groupcache.ScriptedNodes.Call;
 import dev.groupcache.internal.Failure;
 import groupcache.v1.Cache.AttemptOutcome;
 import groupcache.v1.Cache.AttemptResult;
@@ -60,7 +60,7 @@ class RepeatsTest {
         use(patient("127.0.0.1:1").build(nodes));
         fail(rows.setAsync("key", "value"), PARTIAL);
         assertThat(client.stats().pendingRemovals()).isEqualTo(1);
-        Unary repeat = nodes.nextUnary();
+        Call repeat = nodes.nextCall();
         SetRequest set = (SetRequest) repeat.request();
         assertThat(set.getAttempt().getMayHaveApplied()).isTrue();
         assertThat(set.hasSourceVersion()).isTrue();
@@ -73,11 +73,11 @@ class RepeatsTest {
     void aKeyThatFailsDuringItsRepeatIsRepeatedAgainWithItsHighestVersion() {
         use(patient("127.0.0.1:1").build(nodes));
         fail(rows.removeVersionedAsync("key", 7), PARTIAL);
-        Unary first = nodes.nextUnary();
+        Call first = nodes.nextCall();
         fail(rows.removeAsync("key"), PARTIAL);
         assertThat(client.stats().pendingRemovals()).isEqualTo(1);
         first.reply(RemoveResponse.newBuilder());
-        Unary second = nodes.nextUnary();
+        Call second = nodes.nextCall();
         assertThat(((RemoveRequest) second.request()).getSourceVersion()).isEqualTo(7);
         second.reply(RemoveResponse.newBuilder());
     }
@@ -86,24 +86,24 @@ class RepeatsTest {
     void repeatsTakeTurnsOneAtATimeAndBackOff() {
         use(patient("127.0.0.1:1").build(nodes));
         fail(rows.removeManyAsync(List.of("a", "b")), PARTIAL);
-        Unary first = nodes.nextUnary();
+        Call first = nodes.nextCall();
         first.fail(PARTIAL);
-        Unary second = nodes.nextUnary();
+        Call second = nodes.nextCall();
         second.fail(PARTIAL);
-        Unary third = nodes.nextUnary();
+        Call third = nodes.nextCall();
         assertThat(List.of(first, second, third)).map(RepeatsTest::keyOf).containsExactly("a", "b", "a");
         assertThat(Duration.ofNanos(third.arrived() - second.arrived())).isGreaterThanOrEqualTo(Duration.ofMillis(200));
         third.reply(RemoveResponse.newBuilder());
-        nodes.nextUnary().reply(RemoveResponse.newBuilder());
+        nodes.nextCall().reply(RemoveResponse.newBuilder());
     }
 
     @Test
     void aCanceledRemovalIsRepeated() {
         use(patient("127.0.0.1:1").build(nodes));
         CompletableFuture<Void> call = rows.removeAsync("key");
-        nodes.nextUnary();
+        nodes.nextCall();
         call.cancel(false);
-        Unary repeat = nodes.nextUnary();
+        Call repeat = nodes.nextCall();
         assertThat(keyOf(repeat)).isEqualTo("key");
         repeat.reply(RemoveResponse.newBuilder());
     }
@@ -122,11 +122,11 @@ class RepeatsTest {
         use(patient("127.0.0.1:1").build(nodes));
         fail(rows.flushAsync(), PARTIAL);
         AttemptResult.Builder unknown = AttemptResult.newBuilder().setOutcome(AttemptOutcome.ATTEMPT_OUTCOME_UNKNOWN);
-        nodes.nextUnary().reply(FlushResponse.newBuilder().setAttempt(unknown));
+        nodes.nextCall().reply(FlushResponse.newBuilder().setAttempt(unknown));
         eventually().until(() -> client.stats().pendingRemovals() == 0);
         fail(rows.removeAsync("key"), PARTIAL);
-        nodes.nextUnary().fail(refusal(Code.UNAUTHENTICATED, "UNAUTHENTICATED"));
-        nodes.nextUnary().fail(DENIED);
+        nodes.nextCall().fail(refusal(Code.UNAUTHENTICATED, "UNAUTHENTICATED"));
+        nodes.nextCall().fail(DENIED);
         eventually().until(() -> client.stats().pendingRemovals() == 0);
         assertThat(client.stats().lostRemovals()).isEqualTo(1);
         assertThat(losses).singleElement().asString().contains("rows", "NOT_ALLOWED");
@@ -160,13 +160,13 @@ class RepeatsTest {
     void closingTriesEachRemovalOnceMoreAndLogsWhatIsLost() {
         use(patient("127.0.0.1:1").build(nodes));
         CompletableFuture<Void> call = rows.removeManyAsync(List.of("a", "b"));
-        nodes.nextUnary();
+        nodes.nextCall();
         CompletableFuture<Void> closed = CompletableFuture.runAsync(client::close);
         failsWith(Kind.CLOSED, () -> resultOf(call));
-        nodes.nextUnary().fail(PARTIAL);
-        nodes.nextUnary().reply(RemoveResponse.newBuilder());
+        nodes.nextCall().fail(PARTIAL);
+        nodes.nextCall().reply(RemoveResponse.newBuilder());
         resultOf(closed);
-        assertThat(nodes.unaryCalls).isEmpty();
+        assertThat(nodes.calls).isEmpty();
         assertThat(client.stats().lostRemovals()).isEqualTo(1);
         assertThat(losses).hasSize(1);
     }
@@ -217,11 +217,11 @@ class RepeatsTest {
     }
 
     private void fail(CompletableFuture<?> call, Failure failure) {
-        nodes.nextUnary().fail(failure);
+        nodes.nextCall().fail(failure);
         assertThat(call).failsWithin(Calls.LIMIT);
     }
 
-    private static String keyOf(Unary remove) {
+    private static String keyOf(Call remove) {
         return ((RemoveRequest) remove.request()).getKey().toStringUtf8();
     }
 

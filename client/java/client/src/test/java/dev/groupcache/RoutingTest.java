@@ -57,7 +57,7 @@ class RoutingTest {
         assertThat(nodeOfRead(rows, "foo")).isEqualTo(1);
         assertThat(nodeOfRead(zoned, "foo")).isEqualTo(2);
         zoned.removeAsync("foo");
-        assertThat(nodes.nextUnary().node().number).isEqualTo(1);
+        assertThat(nodes.nextCall().node().number).isEqualTo(1);
     }
 
     @Test

@@ -10,11 +10,17 @@ import dev.groupcache.internal.Failure;
 import dev.groupcache.internal.Link;
 import dev.groupcache.internal.Loop;
 import dev.groupcache.internal.Method;
+import groupcache.v1.Cache;
 import groupcache.v1.Cache.BatchAnswer;
 import groupcache.v1.Cache.BatchCall;
 import groupcache.v1.Cache.GetResponse;
 import groupcache.v1.Cache.NodeTime;
 import groupcache.v1.Cache.Owners;
+import groupcache.v1.Cache.RemoveManyResponse;
+import groupcache.v1.Cache.RemoveResponse;
+import groupcache.v1.Cache.SetResponse;
+import groupcache.v1.Cache.StreamRequest;
+import groupcache.v1.Cache.StreamResponse;
 import groupcache.v1.Lending.LeaseRequest;
 import groupcache.v1.Lending.LeaseResponse;
 import groupcache.v1.Lending.Renewal;
@@ -33,7 +39,9 @@ final class ScriptedNodes implements Link.Dialer {
     static final Failure BROKEN = new Failure(Code.UNAVAILABLE, "", "the connection broke", 0, Failure.Stage.SENT);
 
     final BlockingQueue<Read> reads = new LinkedBlockingQueue<>();
-    final BlockingQueue<Unary> unaryCalls = new LinkedBlockingQueue<>();
+    // The unary calls, and those on the streams for writes.
+    final BlockingQueue<Call> calls = new LinkedBlockingQueue<>();
+    final BlockingQueue<WriteStream> writeStreams = new LinkedBlockingQueue<>();
     final BlockingQueue<GetterResult> results = new LinkedBlockingQueue<>();
     final BlockingQueue<LeaseRequest> leaseRequests = new LinkedBlockingQueue<>();
     volatile Owners owners = Owners.getDefaultInstance();
@@ -51,7 +59,8 @@ final class ScriptedNodes implements Link.Dialer {
         }
     }
 
-    record Unary(Node node, Method method, MessageLite request, long arrived, Consumer<Link.Reply> callback) {
+    /** {@code stream} is null for a unary call. */
+    record Call(Node node, WriteStream stream, MessageLite request, long arrived, Consumer<Link.Reply> callback) {
         void reply(MessageLite.Builder response) {
             node.loop.post(() -> callback.accept(new Link.Reply(response.build(), null)));
         }
@@ -70,12 +79,74 @@ final class ScriptedNodes implements Link.Dialer {
         return next(reads);
     }
 
-    Unary nextUnary() {
-        return next(unaryCalls);
+    Call nextCall() {
+        return next(calls);
+    }
+
+    /** A call that fails without a reason ends the stream. */
+    final class WriteStream implements Link.Writes {
+        final CompletableFuture<Void> halfClosed = new CompletableFuture<>();
+
+        private final Node node;
+        private final Link.WritesListener listener;
+
+        private WriteStream(Node node, Link.WritesListener listener) {
+            this.node = node;
+            this.listener = listener;
+        }
+
+        void accept() {
+            node.loop.post(listener::onAccepted);
+        }
+
+        void end(Failure failure, boolean wasReset) {
+            node.loop.post(() -> listener.onEnd(failure, wasReset));
+        }
+
+        @Override
+        public void send(StreamRequest call) {
+            MessageLite request =
+                    switch (call.getCallCase()) {
+                        case SET -> call.getSet();
+                        case REMOVE -> call.getRemove();
+                        default -> call.getRemoveMany();
+                    };
+            calls.add(new Call(node, this, request, System.nanoTime(), reply -> answer(call.getId(), reply)));
+        }
+
+        @Override
+        public void halfClose() {
+            halfClosed.complete(null);
+        }
+
+        @Override
+        public void cancel() {
+            end(Failure.CLOSED, false);
+        }
+
+        private void answer(long id, Link.Reply reply) {
+            StreamResponse.Builder response = StreamResponse.newBuilder().setId(id);
+            if (reply.response() instanceof SetResponse set) {
+                response.setSet(set);
+            } else if (reply.response() instanceof RemoveResponse remove) {
+                response.setRemove(remove);
+            } else if (reply.response() instanceof RemoveManyResponse many) {
+                response.setRemoveMany(many);
+            } else if (reply.failure().reason().isEmpty()) {
+                listener.onEnd(reply.failure(), false);
+                return;
+            } else {
+                response.setFailure(Cache.Failure.newBuilder()
+                        .setCode(reply.failure().code().value())
+                        .setReason(reply.failure().reason()));
+            }
+            listener.onResponse(response.build());
+        }
     }
 
     final class Node implements Link {
         final int number;
+        final CompletableFuture<Void> closed = new CompletableFuture<>();
 
         private final Loop loop;
         private Listener listener;
@@ -136,17 +207,25 @@ final class ScriptedNodes implements Link.Dialer {
 
         @Override
         public Runnable call(Method method, MessageLite request, long timeout, Consumer<Reply> callback) {
-            Unary call = new Unary(this, method, request, System.nanoTime(), callback);
+            Call call = new Call(this, null, request, System.nanoTime(), callback);
             if (method == Method.HEALTH) {
                 call.reply(method.emptyResponse().toBuilder());
             } else {
-                unaryCalls.add(call);
+                calls.add(call);
             }
             return () -> call.fail(Failure.CLOSED);
         }
 
         @Override
+        public Writes openWrites(WritesListener writesListener) {
+            WriteStream stream = new WriteStream(this, writesListener);
+            writeStreams.add(stream);
+            return stream;
+        }
+
+        @Override
         public void close() {
+            closed.complete(null);
             cut();
         }
 

@@ -8,7 +8,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 
 import com.google.protobuf.ByteString;
 import dev.groupcache.GroupcacheException.Kind;
-import dev.groupcache.ScriptedNodes.Unary;
+import dev.groupcache.ScriptedNodes.Call;
 import dev.groupcache.internal.Failure;
 import groupcache.v1.Cache.Attempt;
 import groupcache.v1.Cache.AttemptOutcome;
@@ -53,8 +53,8 @@ class WritesTest {
         AttemptResult.Builder expired = result(AttemptOutcome.ATTEMPT_OUTCOME_EXPIRED)
                 .addRemainingKeys(2)
                 .setTime(NodeTime.newBuilder().setProcess(7).setMilliseconds(1_000_000));
-        nodes.nextUnary().reply(RemoveManyResponse.newBuilder().setAttempt(expired));
-        Unary second = nodes.nextUnary();
+        nodes.nextCall().reply(RemoveManyResponse.newBuilder().setAttempt(expired));
+        Call second = nodes.nextCall();
         RemoveManyRequest request = (RemoveManyRequest) second.request();
         assertThat(request.getKeysList()).containsExactly(ByteString.copyFromUtf8("c"));
         assertThat(request.getAttempt().getMayHaveApplied()).isFalse();
@@ -68,8 +68,8 @@ class WritesTest {
     @Test
     void aSetWithoutAReplyIsMarkedInItsRetryAndReturnsOnlyAfterItsExpiry() {
         CompletableFuture<Void> call = rows.setAsync("key", "value");
-        nodes.nextUnary().fail(BROKEN);
-        Unary retry = nodes.nextUnary();
+        nodes.nextCall().fail(BROKEN);
+        Call retry = nodes.nextCall();
         assertThat(attemptOf(retry).getMayHaveApplied()).isTrue();
         retry.reply(SetResponse.newBuilder().setAttempt(result(AttemptOutcome.ATTEMPT_OUTCOME_APPLIED)));
         resultOf(call);
@@ -79,8 +79,8 @@ class WritesTest {
     @Test
     void aRetryThatTheNodeRefusesHasAnUnknownOutcome() {
         CompletableFuture<Void> call = rows.setAsync("key", "value");
-        nodes.nextUnary().fail(BROKEN);
-        nodes.nextUnary().reply(SetResponse.newBuilder().setAttempt(result(AttemptOutcome.ATTEMPT_OUTCOME_UNKNOWN)));
+        nodes.nextCall().fail(BROKEN);
+        nodes.nextCall().reply(SetResponse.newBuilder().setAttempt(result(AttemptOutcome.ATTEMPT_OUTCOME_UNKNOWN)));
         assertThat(failsWith(Kind.UNAVAILABLE, () -> resultOf(call)).mayHaveApplied())
                 .isTrue();
     }
@@ -88,28 +88,28 @@ class WritesTest {
     @Test
     void anAtomicOperationIsSentAgainOnlyIfNoNodeHasStartedIt() {
         CompletableFuture<Long> refused = rows.addAsync("key", 1, WriteOptions.DEFAULT);
-        nodes.nextUnary().fail(new Failure(Code.UNAVAILABLE, "", "refused", 0, Failure.Stage.UNSENT));
-        nodes.nextUnary().fail(new Failure(Code.RESOURCE_EXHAUSTED, Failure.BUSY, "busy", 0, Failure.Stage.SENT));
-        nodes.nextUnary().reply(UpdateResponse.newBuilder().setSum(1));
+        nodes.nextCall().fail(new Failure(Code.UNAVAILABLE, "", "refused", 0, Failure.Stage.UNSENT));
+        nodes.nextCall().fail(new Failure(Code.RESOURCE_EXHAUSTED, Failure.BUSY, "busy", 0, Failure.Stage.SENT));
+        nodes.nextCall().reply(UpdateResponse.newBuilder().setSum(1));
         assertThat(resultOf(refused)).isEqualTo(1);
 
         CompletableFuture<Long> lost = rows.addAsync("key", 1, WriteOptions.DEFAULT);
-        nodes.nextUnary().fail(BROKEN);
+        nodes.nextCall().fail(BROKEN);
         assertThat(failsWith(Kind.UNAVAILABLE, () -> resultOf(lost)).mayHaveApplied())
                 .isTrue();
-        assertThat(nodes.unaryCalls).isEmpty();
+        assertThat(nodes.calls).isEmpty();
     }
 
     @Test
     void aWriteAfterACanceledOneWaitsForItsExpiry() {
         CompletableFuture<Void> canceled = rows.setAsync("key", "old");
-        nodes.nextUnary();
+        nodes.nextCall();
         canceled.whenComplete((unused, error) -> rows.setAsync("key", "new"));
         canceled.cancel(false);
-        assertThat(Duration.ofNanos(nodes.nextUnary().arrived() - started)).isGreaterThanOrEqualTo(LIFETIME);
+        assertThat(Duration.ofNanos(nodes.nextCall().arrived() - started)).isGreaterThanOrEqualTo(LIFETIME);
     }
 
-    private static Attempt attemptOf(Unary set) {
+    private static Attempt attemptOf(Call set) {
         return ((SetRequest) set.request()).getAttempt();
     }
 

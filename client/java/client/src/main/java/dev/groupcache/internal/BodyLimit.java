@@ -6,11 +6,11 @@ final class BodyLimit {
     static final String ADVICE =
             "remove the proxy's limit on the size of a request body (in nginx: client_max_body_size 0)";
 
-    private static final int NGINX_LIMIT = 1 << 20;
+    static final int NGINX_LIMIT = 1 << 20;
     // What a stream may send beyond the limit before it learns of its reset.
     private static final int MAX_BYTES_IN_FLIGHT = NGINX_LIMIT / 2;
     // The rest is left for the results of getters that still run.
-    private static final int REPLACE_AFTER_BYTES = NGINX_LIMIT * 3 / 4;
+    static final int REPLACE_AFTER_BYTES = NGINX_LIMIT * 3 / 4;
     // A smaller value fits into a new stream.
     private static final int MIN_WITHHELD_BYTES = NGINX_LIMIT - (4 << 10);
     // After these times the client tries again, because the limit may have been raised.

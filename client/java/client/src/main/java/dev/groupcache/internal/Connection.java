@@ -1,9 +1,10 @@
-// One connection to a node: its lifetime, its failure detector and its unary calls.
+// One connection to a node: its lifetime, its failure detector and its calls beside the Session stream.
 package dev.groupcache.internal;
 
 import com.google.protobuf.MessageLite;
 import groupcache.v1.Cache.NoArguments;
 import groupcache.v1.Cache.Owners;
+import groupcache.v1.Cache.StreamRequest;
 import groupcache.v1.Session.SessionResponse;
 import java.io.IOException;
 import java.util.concurrent.CompletableFuture;
@@ -37,6 +38,7 @@ final class Connection implements Link.Listener {
     private final Observer observer;
     private final String token;
     private final Link link;
+    private final WriteStreams writeStreams;
     private State state = State.CONNECTING;
     private Owners owners;
     private boolean hasStreamEnded;
@@ -73,6 +75,7 @@ final class Connection implements Link.Listener {
         this.token = shared.tokens.current();
         this.link = shared.dialer.dial(shared.loop, address, token);
         this.session = new Session(shared, link, this::afterSending);
+        this.writeStreams = new WriteStreams(shared, link);
         link.open(this);
         timer = shared.loop.after(MONITOR_INTERVAL, this::monitor);
     }
@@ -98,6 +101,18 @@ final class Connection implements Link.Listener {
         });
     }
 
+    /** Returns null if a write has to be a unary call. */
+    WriteStream writeStream() {
+        return owners.getStreamsWrites() ? writeStreams.pick() : null;
+    }
+
+    void call(WriteStream stream, StreamRequest.Builder request, long deadline, Consumer<Link.Reply> callback) {
+        stream.call(request, deadline, reply -> {
+            callback.accept(reply);
+            closeIfDrained();
+        });
+    }
+
     void probe() {
         if (session.probe()) {
             return;
@@ -117,6 +132,7 @@ final class Connection implements Link.Listener {
         }
         state = State.RETIRED;
         observer.onRetired(this);
+        writeStreams.drain();
         writes.rejectWaiting();
         unaryReads.rejectWaiting();
     }
@@ -234,10 +250,13 @@ final class Connection implements Link.Listener {
     }
 
     private void closeIfDrained() {
-        boolean isStreamDone = hasStreamEnded || session.isIdle();
-        if (state == State.RETIRED && !isHeld && isStreamDone && writes.isIdle() && unaryReads.isIdle()) {
+        if (state == State.RETIRED && !isHeld && isIdle()) {
             close();
         }
+    }
+
+    private boolean isIdle() {
+        return (hasStreamEnded || session.isIdle()) && writeStreams.isIdle() && writes.isIdle() && unaryReads.isIdle();
     }
 
     private void disconnect() {

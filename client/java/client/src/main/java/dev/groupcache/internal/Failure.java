@@ -19,6 +19,11 @@ public record Failure(Code code, String reason, String message, long retryAfterM
     /** The call picks another connection, which does not count as a retry. */
     static final Failure RETIRED = unsent("the connection is closing");
 
+    /** The write is sent again as a unary call, which does not count as a retry. */
+    static final Failure NOT_STREAMED = unsent("the node has not read the write from its stream");
+
+    static final Failure INCOMPLETE = new Failure(Code.INTERNAL, "", "the response lacks results", 0, Stage.SENT);
+
     static final Failure NO_NODE_RESPONDS = unsent("no node responds");
 
     static final Failure KEY_VALUE_GROUP = local(Code.INVALID_ARGUMENT, "a key-value group accepts no repeat");

@@ -2,6 +2,8 @@
 package dev.groupcache.internal;
 
 import com.google.protobuf.MessageLite;
+import groupcache.v1.Cache.StreamRequest;
+import groupcache.v1.Cache.StreamResponse;
 import groupcache.v1.Session.SessionRequest;
 import groupcache.v1.Session.SessionResponse;
 import io.grpc.Attributes;
@@ -43,6 +45,8 @@ public final class GrpcLink implements Link {
             MethodType.BIDI_STREAMING,
             Method.inPackage("SessionService/Session"),
             SessionResponse.getDefaultInstance());
+    private static final MethodDescriptor<MessageLite, MessageLite> WRITES = Marshaller.describe(
+            MethodType.BIDI_STREAMING, Method.inPackage("CacheService/Stream"), StreamResponse.getDefaultInstance());
     private static final Map<Method, MethodDescriptor<MessageLite, MessageLite>> UNARY = describeUnaryMethods();
 
     private final Address address;
@@ -115,6 +119,15 @@ public final class GrpcLink implements Link {
     }
 
     @Override
+    public Writes openWrites(WritesListener listener) {
+        ClientCall<MessageLite, MessageLite> call = channel.newCall(WRITES, CallOptions.DEFAULT);
+        WritesCall writes = new WritesCall(call, listener);
+        call.start(writes, headers());
+        call.request(Integer.MAX_VALUE);
+        return writes;
+    }
+
+    @Override
     public void close() {
         channel.shutdownNow();
     }
@@ -125,6 +138,10 @@ public final class GrpcLink implements Link {
             headers.put(AUTHORIZATION, "Bearer " + token);
         }
         return headers;
+    }
+
+    private static boolean wasReset(Failure failure) {
+        return failure.message().contains("RST_STREAM");
     }
 
     /** The name by which proxies route, and which the certificate must have. */
@@ -190,7 +207,48 @@ public final class GrpcLink implements Link {
             if (wasAccepted && !hasResponded && !isSecure && failure.mayBeOnItsWay()) {
                 failure = failure.withHint("is this the data port, and does it require TLS?");
             }
-            listener.onEnd(failure, failure.message().contains("RST_STREAM"));
+            listener.onEnd(failure, wasReset(failure));
+        }
+    }
+
+    private final class WritesCall extends ClientCall.Listener<MessageLite> implements Writes {
+        private final ClientCall<MessageLite, MessageLite> call;
+        private final WritesListener listener;
+
+        WritesCall(ClientCall<MessageLite, MessageLite> call, WritesListener listener) {
+            this.call = call;
+            this.listener = listener;
+        }
+
+        @Override
+        public void send(StreamRequest request) {
+            call.sendMessage(request);
+        }
+
+        @Override
+        public void halfClose() {
+            call.halfClose();
+        }
+
+        @Override
+        public void cancel() {
+            call.cancel("the node does not answer", null);
+        }
+
+        @Override
+        public void onHeaders(Metadata headers) {
+            listener.onAccepted();
+        }
+
+        @Override
+        public void onMessage(MessageLite message) {
+            listener.onResponse((StreamResponse) message);
+        }
+
+        @Override
+        public void onClose(Status status, Metadata trailers) {
+            Failure failure = Statuses.failureOf(address, status, trailers);
+            listener.onEnd(failure, wasReset(failure));
         }
     }
 

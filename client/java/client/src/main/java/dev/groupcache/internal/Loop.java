@@ -45,6 +45,11 @@ public final class Loop {
         return TimeUnit.MILLISECONDS.toNanos(count);
     }
 
+    /** For {@code deadline_ms}. It is rounded up, because 0 would mean the longest time that the node allows. */
+    static long timeoutMillis(long timeout) {
+        return Math.max(TimeUnit.NANOSECONDS.toMillis(timeout), 0) + 1;
+    }
+
     static long until(long time) {
         return time - System.nanoTime();
     }

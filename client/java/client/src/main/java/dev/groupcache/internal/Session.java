@@ -24,7 +24,6 @@ final class Session {
     // The calls of a message are full at this size. A node that is short of memory rejects those above 4 KiB.
     private static final int FULL_BYTES = 3 << 10;
     private static final int MAX_CANCELED_PER_MESSAGE = 1024;
-    private static final int FRAMING_BYTES = 5;
     // The ids of calls start at 1.
     private static final long PROBE_ID = 0;
 
@@ -201,7 +200,7 @@ final class Session {
         fillControl(request, lease.take(now, borrows));
         SessionRequest message = request.build();
         if (message.getSerializedSize() > 0) {
-            sentBytes += FRAMING_BYTES + message.getSerializedSize();
+            sentBytes += Link.FRAMING_BYTES + message.getSerializedSize();
             link.send(message);
         }
         if (!canceled.isEmpty() || ((!queue.isEmpty() || loads.hasResults()) && link.isReady())) {

@@ -16,6 +16,8 @@ final class Shared {
     final LongAdder retries = new LongAdder();
     // The responses of all nodes, which show that the cluster is alive.
     long responses;
+    // No stream for writes is opened before this time, because a proxy has cut one.
+    long unaryWritesUntil = System.nanoTime();
 
     Shared(Loop loop, Link.Dialer dialer, Tokens tokens) {
         this.loop = loop;

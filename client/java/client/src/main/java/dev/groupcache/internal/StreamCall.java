@@ -10,19 +10,14 @@ import groupcache.v1.Cache.KeyResult;
 import groupcache.v1.Cache.Keys;
 import groupcache.v1.Lending.Loan;
 import groupcache.v1.Session.GetterResult;
-import io.grpc.Status.Code;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 
 /** One try of some keys of a read. A position is a place among these keys, and an index one among those of the read. */
 final class StreamCall {
-    private static final Failure INCOMPLETE =
-            new Failure(Code.INTERNAL, "", "the response lacks results", 0, Failure.Stage.SENT);
-
     final Read read;
     final boolean borrows;
     long id;
@@ -55,8 +50,7 @@ final class StreamCall {
 
     BatchCall encode(Moment now) {
         sent = now;
-        // Rounded up: 0 would mean the longest time that the node allows.
-        long millis = Math.max(TimeUnit.NANOSECONDS.toMillis(read.deadline - now.nanos()), 0) + 1;
+        long millis = Loop.timeoutMillis(read.deadline - now.nanos());
         BatchCall.Builder call = BatchCall.newBuilder().setId(id).setDeadlineMs(millis);
         if (keys.size() == 1) {
             return call.setKey(keys.get(0)).build();
@@ -100,7 +94,7 @@ final class StreamCall {
             case GET -> outcomes.add(Outcome.of(answer.getGet(), takeParts()));
             case GET_MANY -> answer.getGetMany().getResultsList().forEach(this::addResult);
             case FAILURE -> failRest(Failure.of(answer.getFailure()));
-            default -> failRest(INCOMPLETE);
+            default -> failRest(Failure.INCOMPLETE);
         }
         return outcomes.size() >= keys.size();
     }
@@ -136,7 +130,7 @@ final class StreamCall {
         if (result.hasResponse()) {
             outcomes.add(Outcome.of(result.getResponse(), start));
         } else {
-            outcomes.add(Outcome.failed(result.hasFailure() ? Failure.of(result.getFailure()) : INCOMPLETE));
+            outcomes.add(Outcome.failed(result.hasFailure() ? Failure.of(result.getFailure()) : Failure.INCOMPLETE));
         }
     }
 

@@ -105,6 +105,7 @@ final class Write extends Operation<WriteResult> {
     private final class Sender extends RoutedCall implements Slots.Waiter {
         private Connection connection;
         private int refusals;
+        private boolean mayStream = true;
         // Of the attempt on its way. Without one, cancelCall is null.
         private Runnable cancelCall;
         private long expiry;
@@ -116,18 +117,19 @@ final class Write extends Operation<WriteResult> {
         @Override
         void sendOn(Connection picked) {
             connection = picked;
-            picked.writes.acquire(this);
+            WriteStream stream = mayStream && request.fitsStream() ? picked.writeStream() : null;
+            if (stream == null) {
+                picked.writes.acquire(this);
+            } else {
+                cancelCall = () -> {};
+                picked.call(stream, request.streamedWith(nextAttempt()), deadline, this::onReply);
+            }
         }
 
         @Override
         public void admit() {
-            expiry = Loop.earlier(System.nanoTime() + lifetime, deadline);
-            Cache.Attempt attempt = Cache.Attempt.newBuilder()
-                    .addAllExpiries(connection.clocks.reachedBy(expiry))
-                    .setMayHaveApplied(isRepeat || doubt != null)
-                    .build();
             cancelCall = connection.call(
-                    connection.writes, request.method(), request.with(attempt), deadline, this::onReply);
+                    connection.writes, request.method(), request.with(nextAttempt()), deadline, this::onReply);
         }
 
         @Override
@@ -166,6 +168,14 @@ final class Write extends Operation<WriteResult> {
             } else if (connection != null) {
                 connection.writes.leaveQueue(this);
             }
+        }
+
+        private Cache.Attempt nextAttempt() {
+            expiry = Loop.earlier(System.nanoTime() + lifetime, deadline);
+            return Cache.Attempt.newBuilder()
+                    .addAllExpiries(connection.clocks.reachedBy(expiry))
+                    .setMayHaveApplied(isRepeat || doubt != null)
+                    .build();
         }
 
         private void onReply(Link.Reply reply) {
@@ -211,6 +221,11 @@ final class Write extends Operation<WriteResult> {
         }
 
         private void onFailure(Failure failure) {
+            if (failure == Failure.NOT_STREAMED) {
+                mayStream = false;
+                dispatch();
+                return;
+            }
             if (failure.mayHaveApplied()) {
                 recordDoubt(failure, failure.mayBeOnItsWay());
             }

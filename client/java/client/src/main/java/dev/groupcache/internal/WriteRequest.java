@@ -9,6 +9,9 @@ import java.util.List;
 
 /** The message must be the request of the method. */
 public record WriteRequest(Method method, MessageLite message) {
+    // A node that is short of memory rejects larger messages.
+    private static final int MAX_STREAMED_BYTES = 4 << 10;
+
     /** Whether it cannot bring a value back. */
     boolean isRemoval() {
         return method != Method.SET && method != Method.UPDATE;
@@ -49,6 +52,27 @@ public record WriteRequest(Method method, MessageLite message) {
             case UPDATE ->
                 ((Cache.UpdateRequest) message).toBuilder().setAttempt(attempt).build();
             default -> message;
+        };
+    }
+
+    /** A call on a stream cannot be canceled, so it must be small and quick. */
+    boolean fitsStream() {
+        boolean isForOneKey =
+                switch (method) {
+                    case SET, REMOVE -> true;
+                    case REMOVE_MANY -> keys().size() == 1;
+                    default -> false;
+                };
+        return isForOneKey && message.getSerializedSize() <= MAX_STREAMED_BYTES;
+    }
+
+    /** It must fit a stream. */
+    Cache.StreamRequest.Builder streamedWith(Cache.Attempt attempt) {
+        Cache.StreamRequest.Builder call = Cache.StreamRequest.newBuilder();
+        return switch (method) {
+            case SET -> call.setSet((Cache.SetRequest) with(attempt));
+            case REMOVE -> call.setRemove((Cache.RemoveRequest) with(attempt));
+            default -> call.setRemoveMany((Cache.RemoveManyRequest) with(attempt));
         };
     }
 

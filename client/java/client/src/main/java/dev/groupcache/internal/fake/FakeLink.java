@@ -22,7 +22,6 @@ import groupcache.v1.Session.LoadAttempt;
 import groupcache.v1.Session.SessionCalls;
 import groupcache.v1.Session.SessionRequest;
 import groupcache.v1.Session.SessionResponse;
-import io.grpc.Status.Code;
 import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
@@ -33,11 +32,6 @@ import java.util.function.Consumer;
 final class FakeLink implements Link {
     private static final long LOAD_TIMEOUT_MILLIS = TimeUnit.DAYS.toMillis(1);
     private static final int HEARTBEAT_MILLIS = 1000;
-    private static final Cache.Failure NOT_READY = Cache.Failure.newBuilder()
-            .setCode(Code.UNAVAILABLE.value())
-            .setReason(Failure.NOT_READY)
-            .setMessage("the fake cluster is not available")
-            .build();
 
     private final FakeNode node;
     private final Loop loop;
@@ -57,7 +51,7 @@ final class FakeLink implements Link {
         listener = streamListener;
         // Clients repeat failed removals only to a node that tells its time.
         Owners.Builder owners = Owners.newBuilder().setNode("fake").setTime(Cache.NodeTime.getDefaultInstance());
-        respond(SessionResponse.newBuilder().setOwners(owners));
+        respond(SessionResponse.newBuilder().setOwners(owners.setStreamsWrites(true)));
     }
 
     @Override
@@ -90,9 +84,15 @@ final class FakeLink implements Link {
     public Runnable call(Method method, MessageLite request, long timeout, Consumer<Reply> callback) {
         Reply reply = node.isAvailable()
                 ? node.locked(() -> FakeUnaryCalls.serve(node, method, request))
-                : new Reply(null, Failure.of(NOT_READY));
+                : new Reply(null, Failure.of(FakeNode.NOT_READY));
         loop.post(() -> callback.accept(reply));
         return () -> {};
+    }
+
+    @Override
+    public Writes openWrites(WritesListener writesListener) {
+        loop.post(writesListener::onAccepted);
+        return new FakeWrites(node, loop, writesListener);
     }
 
     @Override
@@ -108,7 +108,7 @@ final class FakeLink implements Link {
 
     private void start(SessionCalls options, BatchCall request) {
         if (!node.isAvailable()) {
-            answer(BatchAnswer.newBuilder().setId(request.getId()).setFailure(NOT_READY));
+            answer(BatchAnswer.newBuilder().setId(request.getId()).setFailure(FakeNode.NOT_READY));
             return;
         }
         List<ByteString> keys =

@@ -2,8 +2,11 @@
 package dev.groupcache.internal.fake;
 
 import dev.groupcache.internal.Address;
+import dev.groupcache.internal.Failure;
 import dev.groupcache.internal.Link;
 import dev.groupcache.internal.Loop;
+import groupcache.v1.Cache;
+import io.grpc.Status.Code;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Set;
@@ -13,6 +16,12 @@ import java.util.function.Supplier;
 
 /** One lock guards all groups and links. */
 public final class FakeNode implements Link.Dialer {
+    static final Cache.Failure NOT_READY = Cache.Failure.newBuilder()
+            .setCode(Code.UNAVAILABLE.value())
+            .setReason(Failure.NOT_READY)
+            .setMessage("the fake cluster is not available")
+            .build();
+
     private final ReentrantLock lock = new ReentrantLock();
     private final Map<String, FakeGroup> groups = new HashMap<>();
     private final AtomicLong clockMillis = new AtomicLong();
