@@ -12,33 +12,43 @@ import java.util.function.Function;
 final class Blocking implements Executor {
     private final BlockingQueue<Runnable> steps = new LinkedBlockingQueue<>();
     private final Executor afterwards;
+    private final boolean isInterruptible;
     private volatile boolean hasLeft;
 
-    private Blocking(Executor afterwards) {
+    /** It serves one call. Steps that remain when the thread leaves run on {@code afterwards}. */
+    Blocking(Executor afterwards, boolean isInterruptible) {
         this.afterwards = afterwards;
+        this.isInterruptible = isInterruptible;
     }
 
-    /** Steps that remain when the thread leaves run on {@code afterwards}. */
-    static <T> T call(Executor afterwards, boolean isWrite, Function<Executor, CompletableFuture<T>> start) {
-        Blocking blocking = new Blocking(afterwards);
-        CompletableFuture<T> future = start.apply(blocking);
+    /** Returns the result of a call, or throws its exception. */
+    <T> T call(boolean isWrite, Function<Executor, CompletableFuture<T>> start) {
+        CompletableFuture<T> future = start.apply(this);
+        boolean wasInterrupted = false;
         try {
             while (!future.isDone()) {
-                blocking.steps.take().run();
+                try {
+                    steps.take().run();
+                } catch (InterruptedException e) {
+                    wasInterrupted = true;
+                    if (isInterruptible) {
+                        future.cancel(false);
+                        throw Exceptions.interrupted(e, isWrite);
+                    }
+                }
             }
             return future.join();
-        } catch (InterruptedException e) {
-            future.cancel(false);
-            Thread.currentThread().interrupt();
-            throw Exceptions.interrupted(e, isWrite);
         } catch (CompletionException e) {
             if (e.getCause() instanceof Error error) {
                 throw error;
             }
             throw (RuntimeException) e.getCause();
         } finally {
-            blocking.hasLeft = true;
-            blocking.handOver();
+            hasLeft = true;
+            handOver();
+            if (wasInterrupted) {
+                Thread.currentThread().interrupt();
+            }
         }
     }
 

@@ -4,8 +4,11 @@ package dev.groupcache;
 import dev.groupcache.internal.Attempt;
 import dev.groupcache.internal.Failure;
 import dev.groupcache.internal.Outcome;
+import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
 
 final class CallerAttempt<V> implements LoadAttempt<V> {
     private final Handle<V> handle;
@@ -18,6 +21,9 @@ final class CallerAttempt<V> implements LoadAttempt<V> {
 
     @Override
     public LoadOutcome complete(Loaded<V> result) {
+        if (attempt.hasEnded()) {
+            return LoadOutcome.NOT_NEEDED;
+        }
         try {
             return EncodedResult.of(handle, result).end(attempt);
         } catch (Throwable e) {
@@ -46,6 +52,24 @@ final class CallerAttempt<V> implements LoadAttempt<V> {
     @Override
     public CompletableFuture<Void> answered() {
         return attempt.outcome().thenRunAsync(() -> {}, handle.engine().threads());
+    }
+
+    @Override
+    public void awaitAnswer(Duration timeout) {
+        long deadline = System.nanoTime() + Arguments.timeout(timeout);
+        CountDownLatch answered = new CountDownLatch(1);
+        attempt.outcome().thenRun(answered::countDown);
+        boolean wasInterrupted = false;
+        while (answered.getCount() > 0 && System.nanoTime() - deadline < 0) {
+            try {
+                answered.await(deadline - System.nanoTime(), TimeUnit.NANOSECONDS);
+            } catch (InterruptedException e) {
+                wasInterrupted = true;
+            }
+        }
+        if (wasInterrupted) {
+            Thread.currentThread().interrupt();
+        }
     }
 
     @Override

@@ -56,7 +56,7 @@ public final class Group<V> {
             throw new IllegalArgumentException("the size " + maxBytes + " of the near cache is negative");
         }
         NearCache near = maxBytes == 0 ? null : handle.state().openNearCache(maxBytes);
-        return with(near, handle.hasFallback(), handle.depth());
+        return with(near, handle.hasFallback(), handle.isInterruptible(), handle.depth());
     }
 
     /**
@@ -65,7 +65,7 @@ public final class Group<V> {
      * still fail.
      */
     public Group<V> withFallback() {
-        return with(handle.near(), true, handle.depth());
+        return with(handle.near(), true, handle.isInterruptible(), handle.depth());
     }
 
     /**
@@ -77,7 +77,12 @@ public final class Group<V> {
         if (depth < 0) {
             throw new IllegalArgumentException("the depth " + depth + " is negative");
         }
-        return with(handle.near(), handle.hasFallback(), depth);
+        return with(handle.near(), handle.hasFallback(), handle.isInterruptible(), depth);
+    }
+
+    /** Returns a handle whose blocking calls go on after an interrupt. The thread is still interrupted afterwards. */
+    public Group<V> uninterruptible() {
+        return with(handle.near(), handle.hasFallback(), false, handle.depth());
     }
 
     /** Returns a handle whose calls have this timeout instead of the client's. */
@@ -89,6 +94,7 @@ public final class Group<V> {
                 handle.codec(),
                 handle.near(),
                 handle.hasFallback(),
+                handle.isInterruptible(),
                 handle.depth(),
                 nanos,
                 nanos));
@@ -322,13 +328,14 @@ public final class Group<V> {
                 .start();
     }
 
-    private Group<V> with(NearCache near, boolean hasFallback, int depth) {
+    private Group<V> with(NearCache near, boolean hasFallback, boolean isInterruptible, int depth) {
         return new Group<>(new Handle<>(
                 handle.engine(),
                 handle.state(),
                 handle.codec(),
                 near,
                 hasFallback,
+                isInterruptible,
                 depth,
                 handle.readTimeout(),
                 handle.writeTimeout()));
@@ -347,7 +354,7 @@ public final class Group<V> {
     }
 
     private <T> T await(Function<Executor, CompletableFuture<T>> read) {
-        return Blocking.call(threads(), false, read);
+        return handle.blocking().call(false, read);
     }
 
     private Writing<Void> write(Supplier<List<WriteRequest>> requests) {

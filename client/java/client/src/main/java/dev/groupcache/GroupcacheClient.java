@@ -55,7 +55,7 @@ public final class GroupcacheClient implements AutoCloseable {
     public <V> Group<V> group(String name, Codec<V> codec) {
         GroupState state = groups.computeIfAbsent(Arguments.name("group name", name), GroupState::new);
         Objects.requireNonNull(codec, "codec");
-        return new Group<>(new Handle<>(engine, state, codec, null, false, 0, readTimeout, writeTimeout));
+        return new Group<>(new Handle<>(engine, state, codec, null, false, true, 0, readTimeout, writeTimeout));
     }
 
     /**
@@ -65,7 +65,7 @@ public final class GroupcacheClient implements AutoCloseable {
      */
     public void awaitReady(Duration timeout) {
         long nanos = Arguments.timeout(timeout);
-        Blocking.call(engine.threads(), false, executor -> {
+        new Blocking(engine.threads(), true).call(false, executor -> {
             CallFuture<Void> future = new CallFuture<>(executor);
             future.after(engine.transport().awaitReady(nanos), failure -> {
                 if (failure.isPresent()) {

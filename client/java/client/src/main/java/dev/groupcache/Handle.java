@@ -16,11 +16,16 @@ record Handle<V>(
         Codec<V> codec,
         NearCache near,
         boolean hasFallback,
+        boolean isInterruptible,
         int depth,
         long readTimeout,
         long writeTimeout) {
     // The highest limit that a group can have. Far above it, a message would fail the whole stream or connection.
     private static final int MAX_VALUE_BYTES = 8 << 20;
+
+    Blocking blocking() {
+        return new Blocking(engine.threads(), isInterruptible);
+    }
 
     Query query(Query.Mode mode) {
         int nesting = Math.min(Math.max(depth, Nesting.depth()), Query.MAX_DEPTH);

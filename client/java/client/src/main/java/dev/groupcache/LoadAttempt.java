@@ -1,6 +1,7 @@
 // One caller's turn to load a key.
 package dev.groupcache;
 
+import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 
@@ -8,8 +9,8 @@ import java.util.concurrent.CompletableFuture;
  * One caller's turn to load a key, while the other callers wait. The rules of a {@link Getter} apply: read the source
  * after you have got the attempt, or use {@link Loaded#readIn}.
  *
- * <p>End it with one of its methods, from any thread. None of them blocks, and only the first counts. An attempt that
- * is never ended makes the other callers wait for the group's load timeout.
+ * <p>End it with {@link #complete}, {@link #fail} or {@link #decline}, from any thread. None of them blocks, and only
+ * the first counts. An attempt that is never ended makes the other callers wait for the group's load timeout.
  *
  * @param <V> the type of the values
  */
@@ -36,6 +37,9 @@ public interface LoadAttempt<V> extends AutoCloseable {
      * accepted is cached by then, unless it refreshes a value. It never fails.
      */
     CompletableFuture<Void> answered();
+
+    /** Blocks until {@link #answered} completes or the timeout has passed, even if the thread is interrupted. */
+    void awaitAnswer(Duration timeout);
 
     /**
      * Completes like {@link #answered}, with the value that the group has served to the lookup. Use it after {@link

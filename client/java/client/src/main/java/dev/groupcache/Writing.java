@@ -23,7 +23,7 @@ final class Writing<R> {
     }
 
     R await() {
-        return Blocking.call(handle.engine().threads(), true, this::startOn);
+        return handle.blocking().call(true, this::startOn);
     }
 
     CompletableFuture<R> start() {

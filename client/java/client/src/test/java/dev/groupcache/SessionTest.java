@@ -22,6 +22,7 @@ import groupcache.v1.Session.GetterRequest;
 import groupcache.v1.Session.SessionResponse;
 import io.grpc.Status.Code;
 import java.io.IOException;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
@@ -65,6 +66,22 @@ class SessionTest {
         CompletableFuture<Lookup<String>> lookup = rows.lookupAsync("key");
         askToLoad(nodes.nextRead(), Session.LoadAttempt.newBuilder());
         assertThat(attemptOf(resultOf(lookup)).outcomeFor(SourceView.begin())).isEqualTo(LoadOutcome.SENT);
+    }
+
+    @Test
+    void awaitingAnAnswerEndsWithItOrTheTimeoutButNotWithAnInterrupt() {
+        CompletableFuture<Lookup<String>> lookup = rows.lookupAsync("key");
+        Read read = nodes.nextRead();
+        askToLoad(read, Session.LoadAttempt.newBuilder());
+        LoadAttempt<String> attempt = attemptOf(resultOf(lookup));
+        attempt.complete(Loaded.of("value"));
+        long started = System.nanoTime();
+        Thread.currentThread().interrupt();
+        attempt.awaitAnswer(Duration.ofMillis(50));
+        assertThat(Thread.interrupted()).isTrue();
+        assertThat(Duration.ofNanos(System.nanoTime() - started)).isGreaterThanOrEqualTo(Duration.ofMillis(50));
+        read.answer("value");
+        resultOf(CompletableFuture.runAsync(() -> attempt.awaitAnswer(Duration.ofDays(1))));
     }
 
     @Test

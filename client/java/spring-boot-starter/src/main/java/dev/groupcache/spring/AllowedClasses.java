@@ -4,8 +4,10 @@ package dev.groupcache.spring;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import java.util.TreeSet;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import org.springframework.util.ClassUtils;
@@ -69,6 +71,8 @@ final class AllowedClasses {
 
     private final List<String> prefixes = new ArrayList<>(JDK_PACKAGES);
     private final ClassLoader loader;
+    // Asking the class loader costs a quarter of reading a small value.
+    private final Map<String, Class<?>> loaded = new ConcurrentHashMap<>();
 
     /** Each package includes its subpackages. */
     AllowedClasses(Collection<String> packages, ClassLoader loader) {
@@ -113,7 +117,7 @@ final class AllowedClasses {
     void check(Collection<Class<?>> classes) throws NotCacheableException {
         Set<String> missing = new TreeSet<>();
         for (Class<?> type : classes) {
-            if (allows(type.getName())) {
+            if (loaded.containsKey(type.getName()) || allows(type.getName())) {
                 continue;
             }
             if (Fields.isJdk(type)) {
@@ -129,9 +133,16 @@ final class AllowedClasses {
 
     /** Checks the name first, so that no other class is even loaded. */
     Class<?> load(String className) throws NotCacheableException, ClassNotFoundException {
+        Class<?> known = loaded.get(className);
+        if (known != null) {
+            return known;
+        }
         if (!allows(className)) {
             throw new NotCacheableException("it has a class that is not allowed");
         }
-        return ClassUtils.forName(className, loader);
+        Class<?> type = ClassUtils.forName(className, loader);
+        // A class has several spellings, with which entries could fill the map.
+        loaded.put(type.getName(), type);
+        return type;
     }
 }

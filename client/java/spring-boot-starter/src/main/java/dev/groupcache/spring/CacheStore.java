@@ -43,7 +43,8 @@ final class CacheStore {
             Duration ttl,
             CacheCounts counts) {
         this.layout = layout;
-        this.group = group;
+        // A write has to take effect before its method returns.
+        this.group = group.uninterruptible();
         this.withCodec = withCodec;
         this.ttl = ttl;
         this.counts = counts;
@@ -128,7 +129,7 @@ final class CacheStore {
         try {
             LoadOutcome outcome = attempt.complete(loaded(value, view));
             record(outcome, attempt.outage());
-            if (outcome == LoadOutcome.SENT) {
+            if (outcome == LoadOutcome.SENT && value.bytes().length > largestChecked.get()) {
                 attempt.answered().thenRun(() -> checkSize(at, value));
             }
             return outcome != LoadOutcome.NOT_NEEDED;
@@ -181,30 +182,36 @@ final class CacheStore {
         }
     }
 
-    CompletableFuture<Void> set(String key, Entry.Encoded value) {
+    CompletableFuture<Void> set(String key, Entry.Encoded value, Execution execution) {
         Duration lifetime = ttlOf(value);
         if (Duration.ZERO.equals(lifetime)) {
-            return remove(List.of(key));
+            return remove(List.of(key), execution);
         }
         WriteOptions options = lifetime == null ? WriteOptions.DEFAULT : WriteOptions.DEFAULT.withTtl(lifetime);
-        return group.setAsync(key, value, options)
+        return execution
+                .run(() -> group.set(key, value, options), () -> group.setAsync(key, value, options))
                 .thenRun(counts.puts::increment)
                 .exceptionallyCompose(error -> {
                     if (Execution.cause(error) instanceof GroupcacheException refusal
                             && refusal.kind() == GroupcacheException.Kind.INVALID_ARGUMENT) {
                         counts.notCached("the group refuses it, as it does above its maxValueBytes");
-                        return remove(List.of(key));
+                        return remove(List.of(key), execution);
                     }
                     counts.errors.increment();
                     return CompletableFuture.failedFuture(error);
                 });
     }
 
-    CompletableFuture<Void> remove(Collection<String> encodedKeys) {
-        if (encodedKeys.size() == 1) {
-            return counted(group.removeAsync(encodedKeys.iterator().next()), 1);
+    CompletableFuture<Void> remove(List<String> keys, Execution execution) {
+        if (keys.size() == 1) {
+            String key = keys.get(0);
+            return counted(execution.run(() -> group.remove(key), () -> group.removeAsync(key)), 1);
         }
-        return counted(group.removeManyAsync(encodedKeys), encodedKeys.size());
+        return counted(execution.run(() -> group.removeMany(keys), () -> group.removeManyAsync(keys)), keys.size());
+    }
+
+    void removeInBackground(String key) {
+        counted(group.removeAsync(key), 1);
     }
 
     CompletableFuture<Void> clear(Collection<String> prefixes) {

@@ -74,10 +74,9 @@ final class Eviction {
     CompletableFuture<Void> send(Execution execution) {
         List<String> rest =
                 keys.keySet().stream().filter(key -> !isCleared(key)).toList();
-        CompletableFuture<Void> removal = CompletableFuture.allOf(
-                prefixes.isEmpty() ? Execution.done() : store.clear(prefixes.keySet()),
-                rest.isEmpty() ? Execution.done() : store.remove(rest));
-        return reported(execution.resume(removal), error -> {
+        CompletableFuture<Void> cleared = prefixes.isEmpty() ? Execution.done() : store.clear(prefixes.keySet());
+        CompletableFuture<Void> removed = rest.isEmpty() ? Execution.done() : store.remove(rest, execution);
+        return reported(CompletableFuture.allOf(execution.resume(cleared), removed), error -> {
             keys.values().forEach(onError -> onError.accept(error));
             prefixes.values().forEach(onError -> onError.accept(error));
         });

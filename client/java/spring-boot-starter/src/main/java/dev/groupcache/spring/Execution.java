@@ -33,6 +33,15 @@ final class Execution {
         }
     }
 
+    CompletableFuture<Void> run(Runnable blocking, Supplier<CompletableFuture<Void>> async) {
+        return call(
+                () -> {
+                    blocking.run();
+                    return null;
+                },
+                async);
+    }
+
     /** An interrupt does not end the wait, because an eviction has to take effect before its method returns. */
     <T> CompletableFuture<T> resume(CompletableFuture<T> future) {
         if (future.isDone()) {

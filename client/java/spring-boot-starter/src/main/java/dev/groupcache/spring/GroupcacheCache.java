@@ -161,7 +161,7 @@ public final class GroupcacheCache implements Cache {
         if (encoded.isEmpty()) {
             return Eviction.ofKey(store, key, onError).send(execution);
         }
-        return Eviction.reported(execution.resume(store.set(location.get().key(), encoded.get())), onError);
+        return Eviction.reported(store.set(location.get().key(), encoded.get(), execution), onError);
     }
 
     @Override

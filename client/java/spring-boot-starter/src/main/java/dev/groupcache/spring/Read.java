@@ -5,7 +5,7 @@ import dev.groupcache.LoadAttempt;
 import dev.groupcache.LoadOutcome;
 import dev.groupcache.Lookup;
 import dev.groupcache.SourceView;
-import java.util.List;
+import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
@@ -93,7 +93,7 @@ final class Read {
                 return release(execution);
             }
             if (store.complete(at, attempt, encoded.get(), scope.view()) || attempt.isDirect()) {
-                return awaitEnd(attempt.answered(), LOAD_END_MILLIS, execution);
+                return awaitAnswer(execution);
             }
             return awaitEnd(store.offerLate(at, encoded.get(), offerView), OFFER_MILLIS, execution);
         }
@@ -119,7 +119,7 @@ final class Read {
         if (attempt == null || !store.release(attempt)) {
             return Execution.done();
         }
-        return awaitEnd(attempt.answered(), LOAD_END_MILLIS, execution);
+        return awaitAnswer(execution);
     }
 
     /**
@@ -170,6 +170,14 @@ final class Read {
         }
         CompletableFuture<Void> offered = store.offer(at, value, offerView);
         return scope.mayWait() ? awaitEnd(offered, OFFER_MILLIS, execution) : Execution.done();
+    }
+
+    private CompletableFuture<Void> awaitAnswer(Execution execution) {
+        if (execution != Execution.BLOCKING) {
+            return awaitEnd(attempt.answered(), LOAD_END_MILLIS, execution);
+        }
+        attempt.awaitAnswer(Duration.ofMillis(LOAD_END_MILLIS));
+        return Execution.done();
     }
 
     /** Otherwise the caller's next read could miss its result, or join the load that it has released. */
@@ -226,7 +234,7 @@ final class Read {
             return Optional.of(new SimpleValueWrapper(value));
         }
         store.counts().warnOnce("an entry is removed, because it is not a " + type.value());
-        store.remove(List.of(at.key()));
+        store.removeInBackground(at.key());
         return Optional.empty();
     }
 

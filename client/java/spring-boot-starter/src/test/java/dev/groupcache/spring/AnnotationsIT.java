@@ -67,6 +67,18 @@ class AnnotationsIT {
     }
 
     @Test
+    void anInterruptEndsNeitherAPutNorAnEviction() {
+        Thread.currentThread().interrupt();
+        first.put(key, "put");
+        assertThat(Thread.interrupted()).isTrue();
+        assertThat(second.get(key, () -> "loaded")).isEqualTo("put");
+        Thread.currentThread().interrupt();
+        first.evict(key);
+        assertThat(Thread.interrupted()).isTrue();
+        assertThat(second.get(key, () -> "loaded")).isEqualTo("loaded");
+    }
+
+    @Test
     void aPutReplacesTheValueEverywhere() {
         first.get(key, () -> "old");
         assertThat(first.refreshable(key, false, "ignored")).isEqualTo("old");
