@@ -73,6 +73,8 @@ def stable_form(value: object, respell: Callable[[object], str] | None = None) -
 
 def equal_forms(value: object, types: NumberTypes, limit: int) -> list[str] | None:
     """Returns the forms of all values that are equal to this one, or None if there are more than `limit`."""
+    if type(value) is str or (type(value) is int and types <= {int}):
+        return [stable_form(value)]
     choices: list[list[str]] = []
 
     def collect(scalar: object) -> str:

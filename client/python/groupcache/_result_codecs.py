@@ -14,7 +14,7 @@ from groupcache._errors import CodecError
 from groupcache._fields import has_fields_of
 from groupcache._schemas import only_restores
 from groupcache._signals import raised_by_signal_handler
-from groupcache._typed import Reader, Registry, Writer
+from groupcache._typed import Reader, Registry, Writer, plain_text
 
 _TIME_WITH_OFFSET = re.compile(rb':\d\d(\.\d+)?[+-]\d\d:\d\d"')
 
@@ -85,6 +85,8 @@ class ExactJson:
         self._reads_foreign = self._json.value_type is value_type and not any(map(self._loses_state, shape.classes))
 
     def encode(self, value: Any, sessions: Sequence[Any]) -> bytes:
+        if self._may_be_plain and (data := self._encode_plain_data(value)):
+            return self._prefix + data
         # It comes first, because it refuses iterators, which pydantic would use up.
         writer = Writer(self._registry, sessions)
         typed = writer.write(value)
@@ -125,6 +127,18 @@ class ExactJson:
             if again != data and not _has_same_fields(json.loads(again), json.loads(data)):
                 raise CodecError("the entry has other fields than the return type")
         return value
+
+    def _encode_plain_data(self, value: Any) -> bytes | None:
+        """A shortcut for dicts and lists, whose copy can be compared without writing type tags."""
+        try:
+            if text := plain_text(value):
+                data = self._json.dump(value)
+                if plain_text(self._json.decode(data)) == text:
+                    return data
+        except Exception as error:
+            if raised_by_signal_handler(error):
+                raise
+        return None
 
     def _loses_state(self, cls: Any) -> bool:
         is_model = _classes.is_model(cls)

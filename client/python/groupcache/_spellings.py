@@ -27,6 +27,8 @@ def spellings(declared: type | None, value: object) -> list[object]:
     """Returns the usual spellings, with the declared one first, or none if the value is not of that type at all."""
     if value is None:
         return [None]
+    if declared is int and type(value) is int:
+        return [value, str(value)]
     if declared is None:
         return [value, *_as_integer(value)] if isinstance(value, str | Number) else [value]
     try:

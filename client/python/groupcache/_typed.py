@@ -163,6 +163,19 @@ class Writer:
         return self._sessions.index(session)
 
 
+def plain_text(value: object) -> str | None:
+    """Returns the JSON of a tree of dicts, lists and plain scalars, or None. Equal texts mean equal types and state."""
+    containers: list[Any] = [[value]]
+    seen = set()
+    for container in containers:
+        is_object = type(container) is dict and {str}.issuperset(map(type, container))
+        if id(container) in seen or not (is_object or type(container) is list):
+            return None
+        seen.add(id(container))
+        containers += [item for item in (container.values() if is_object else container) if type(item) not in _PLAIN]
+    return _ENCODER.encode(value)
+
+
 def _parse(data: bytes) -> Any:
     try:
         return from_json(data)

@@ -122,6 +122,9 @@ def test_any_value_keeps_its_types_and_state(annotated: tuple[object, object], k
         (str, SafeString("<b>")),
         (str, "\ud83d\ude00"),
         (float, 1),
+        (dict[str, float], {"a": 1}),
+        (Any, {1: "a"}),
+        (Any, {"a": [(1, 2)]}),
         (dict[str, Any], {"role": Role.BANNED}),
         (Any, {1: (2, Access.READ | Access.WRITE)}),
         (Any, [OrderedDict(b=1, a=2), Counter("aab"), defaultdict(list, a=[]), deque([1], 2), SimpleNamespace(a=1)]),
@@ -160,6 +163,14 @@ def test_cycles_and_shared_objects_are_kept_and_each_hit_is_a_copy(either: Clien
     assert first is second is first.content[0]
     assert first is not box
     assert first is not find()[0]
+
+
+def test_a_shared_list_in_plain_data_is_kept(either: Client) -> None:
+    shared = [1]
+    find = returning(either, Any, {"a": shared, "b": shared})
+    find()
+    hit = find()
+    assert hit["a"] is hit["b"] is not shared
 
 
 @pytest.mark.parametrize(
