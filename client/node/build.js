@@ -19,7 +19,15 @@ const STATUS = `
 function descriptors() {
   const root = protobuf.parse(STATUS).root;
   root.resolvePath = (_, name) => `../../proto/proto/${name}`;
-  return JSON.stringify(root.loadSync("groupcache/v1/session.proto"));
+  return JSON.stringify(root.loadSync("groupcache/v1/session.proto").toJSON(), (_, type) => withoutOneofs(type));
+}
+
+/** For each member of a oneof that it decodes, protobufjs deletes all others, which is slow. The wire is the same. */
+function withoutOneofs(type) {
+  for (const name of Object.values(type?.oneofs ?? {}).flatMap(({ oneof }) => oneof)) {
+    type.fields[name].options = { features: { field_presence: "EXPLICIT" } };
+  }
+  return type?.oneofs ? { ...type, oneofs: undefined } : type;
 }
 
 rmSync("dist", { recursive: true, force: true });

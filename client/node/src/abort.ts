@@ -4,12 +4,14 @@
 const waiting = new WeakMap<AbortSignal, Set<(reason: unknown) => void>>();
 
 /** Does not start the work if the signal is already aborted. */
-export async function abortable<T>(signal: AbortSignal | undefined, work: () => Promise<T>): Promise<T> {
-  if (signal === undefined) {
-    return work();
+export function abortable<T>(signal: AbortSignal | undefined, work: () => Promise<T>): Promise<T> {
+  // An async function would cost each call three more microtasks.
+  try {
+    signal?.throwIfAborted();
+    return untilAborted(signal, work());
+  } catch (error) {
+    return Promise.reject(error);
   }
-  signal.throwIfAborted();
-  return untilAborted(signal, work());
 }
 
 /** Waits for work that has started. `onAbort` runs at once if the signal ends the wait. */

@@ -27,9 +27,15 @@ export function parseAddress(address: string, hasTls: boolean): URL {
   return url;
 }
 
+/** What an address needs from its cluster. */
+export interface Nodes {
+  newEndpoint(ip: string): Endpoint;
+  onResolved(): void;
+}
+
 export class Address {
   readonly #url: URL;
-  readonly #newEndpoint: (ip: string) => Endpoint;
+  readonly #nodes: Nodes;
   readonly #timeoutMs: number;
   #endpoints: readonly Endpoint[] = [];
   #lookup: Promise<void> | undefined;
@@ -39,9 +45,9 @@ export class Address {
   /** Why there are no endpoints. */
   failure: string;
 
-  constructor(url: URL, newEndpoint: (ip: string) => Endpoint, timeoutMs: number) {
+  constructor(url: URL, nodes: Nodes, timeoutMs: number) {
     this.#url = url;
-    this.#newEndpoint = newEndpoint;
+    this.#nodes = nodes;
     this.#timeoutMs = timeoutMs;
     this.failure = `no answer from DNS for ${url.hostname}`;
   }
@@ -51,8 +57,8 @@ export class Address {
   }
 
   /** Starts a lookup if one is due. Returns what a request should wait for, which never takes over the node timeout. */
-  refresh(hasFailed: boolean): Promise<void> | undefined {
-    const age = performance.now() - this.#resolvedAt;
+  refresh(hasFailed: boolean, now: number): Promise<void> | undefined {
+    const age = now - this.#resolvedAt;
     if (!this.#isResolving && age >= (hasFailed ? RESOLVE_AFTER_FAILURE_MS : RESOLVE_MS)) {
       const resolved = this.#resolve();
       this.#lookup = atMost(this.#timeoutMs, resolved);
@@ -71,6 +77,7 @@ export class Address {
       const found = await dns.lookup(this.#url.hostname.replace(/^\[|\]$/g, ""), { all: true });
       const former = this.#endpoints;
       this.#endpoints = [...new Set(found.map(({ address }) => address))].map((ip) => this.#endpointAt(ip));
+      this.#nodes.onResolved();
       former
         .filter((endpoint) => !this.#endpoints.includes(endpoint))
         .forEach((endpoint) => void endpoint.disconnect());
@@ -84,7 +91,7 @@ export class Address {
 
   #endpointAt(ip: string): Endpoint {
     const known = this.#endpoints.find((endpoint) => endpoint.ip === ip);
-    return known ?? this.#newEndpoint(ip);
+    return known ?? this.#nodes.newEndpoint(ip);
   }
 }
 

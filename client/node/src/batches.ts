@@ -5,18 +5,23 @@
 
 import { clearTimeout, setTimeout } from "node:timers";
 
+import { InFlight } from "./in-flight.js";
+
 /** The next batch starts when an earlier one ends, or after this time, which doubles with each running batch. */
 const FIRST_DELAY_MS = 50;
 const MAX_DELAY_MS = 1000;
 
 interface KeyState<C> {
+  id: string;
   running: number;
   next: C[];
   timer?: NodeJS.Timeout;
 }
 
 export class Batches<C> {
-  readonly #keys = new Map<string, KeyState<C>>();
+  readonly #keys = new InFlight<string, KeyState<C>>();
+  /** Their batches start together, in a microtask. */
+  #starting: KeyState<C>[] = [];
   readonly #serve: (calls: C[]) => Promise<void>;
 
   /** `serve` must not reject. */
@@ -25,29 +30,36 @@ export class Batches<C> {
   }
 
   add(id: string, call: C): void {
-    const state = this.#keys.get(id) ?? { running: 0, next: [] };
-    this.#keys.set(id, state);
-    state.next.push(call);
-    if (state.next.length > 1) {
-      return;
-    }
-    if (state.running === 0) {
-      void Promise.resolve().then(() => this.#start(id, state));
-    } else {
+    const state = this.#keys.get(id);
+    if (state === undefined) {
+      const first = { id, running: 0, next: [call], timer: undefined };
+      this.#keys.set(id, first);
+      if (this.#starting.push(first) === 1) {
+        void Promise.resolve().then(() => this.#startAll());
+      }
+    } else if (state.next.push(call) === 1) {
       const delay = Math.min(FIRST_DELAY_MS * 2 ** (state.running - 1), MAX_DELAY_MS);
-      state.timer = setTimeout(() => this.#start(id, state), delay);
+      state.timer = setTimeout(() => this.#start(state), delay);
     }
   }
 
-  #start(id: string, state: KeyState<C>): void {
+  #startAll(): void {
+    const starting = this.#starting;
+    this.#starting = [];
+    starting.forEach((state) => this.#start(state));
+  }
+
+  #start(state: KeyState<C>): void {
     clearTimeout(state.timer);
+    const calls = state.next;
+    state.next = [];
     state.running++;
-    void this.#serve(state.next.splice(0)).then(() => {
+    void this.#serve(calls).then(() => {
       state.running--;
       if (state.next.length > 0) {
-        this.#start(id, state);
+        this.#start(state);
       } else if (state.running === 0) {
-        this.#keys.delete(id);
+        this.#keys.delete(state.id);
       }
     });
   }

@@ -1,8 +1,9 @@
 // The calls that a session does not carry: removals, and Gets that must not wait for a load.
 
 import { failureOf } from "./failure.js";
-import { type Channel, GrpcStream, type Wait } from "./grpc-stream.js";
+import { type Channel, GrpcStream } from "./grpc-stream.js";
 import { type Method, STREAM, type StreamRequest, type StreamResponse } from "./messages.js";
+import type { Wait } from "./waiters.js";
 
 /** Many calls on one stream, which takes much less CPU time than a stream for each. */
 export class CallStream extends GrpcStream<StreamRequest, StreamResponse, StreamResponse> {

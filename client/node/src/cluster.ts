@@ -33,27 +33,26 @@ export class Cluster {
   onRecovery = () => {};
   readonly #addresses: Address[];
   readonly #placement = new Placement();
+  /** Those of all addresses. */
+  #endpoints: Endpoint[] = [];
   #lastGroup = "";
   #turn = Math.floor(Math.random() * 1000);
   #isDown = false;
 
-  constructor(
-    addresses: readonly string[],
-    options: ClientOptions,
-    timeouts: Timeouts,
-    nearCache: NearCache | undefined,
-  ) {
+  constructor(addresses: readonly string[], options: ClientOptions, timeouts: Timeouts, nearCache?: NearCache) {
     const transport = new Transport(options, timeouts);
     const urls = addresses.map((address) => parseAddress(address.trim(), options.tls !== undefined));
     const surroundings: Surroundings = {
       nearCache,
       probedGroup: () => this.#lastGroup,
-      onSuspect: () => this.#endpoints().forEach((endpoint) => endpoint.suspect()),
+      onSuspect: () => this.#endpoints.forEach((endpoint) => endpoint.suspect()),
       onOwners: (names) => void this.#placement.setOwners(names),
     };
-    this.#addresses = urls.map(
-      (url) => new Address(url, (ip) => new Endpoint({ url, ip }, transport, surroundings), timeouts.nodeTimeoutMs),
-    );
+    const onResolved = () => (this.#endpoints = this.#addresses.flatMap((address) => address.endpoints));
+    this.#addresses = urls.map((url) => {
+      const newEndpoint = (ip: string) => new Endpoint({ url, ip }, transport, surroundings);
+      return new Address(url, { newEndpoint, onResolved }, timeouts.nodeTimeoutMs);
+    });
   }
 
   /** Whether no node has answered the last request. */
@@ -66,10 +65,11 @@ export class Cluster {
     this.#lastGroup = group;
     const tried: Endpoint[] = [];
     let failure: string | undefined;
-    while (tried.length < MAX_ATTEMPTS && performance.now() < deadline) {
-      const lookups = this.#refresh();
+    for (let now = performance.now(); tried.length < MAX_ATTEMPTS && now < deadline; now = performance.now()) {
+      const lookups = this.#refresh(now);
       if (lookups !== undefined) {
         await lookups;
+        now = performance.now();
       }
       const endpoint = this.#choose(key, tried);
       if (endpoint === undefined) {
@@ -77,7 +77,7 @@ export class Cluster {
       }
       tried.push(endpoint);
       try {
-        const response = await request(endpoint.connection, Math.max(1, Math.ceil(deadline - performance.now())));
+        const response = await request(endpoint.connection, Math.max(1, Math.ceil(deadline - now)));
         this.#noteAnswer();
         return response;
       } catch (error) {
@@ -95,12 +95,12 @@ export class Cluster {
 
   /** Releases the leases, and closes the connections once their calls have ended. Later calls open new ones. */
   async disconnect(): Promise<void> {
-    await Promise.all(this.#endpoints().map((endpoint) => endpoint.disconnect()));
+    await Promise.all(this.#endpoints.map((endpoint) => endpoint.disconnect()));
   }
 
   /** Waits for the probes of hung nodes that are under way, and returns whether one of those nodes is back. */
   async waitForProbes(): Promise<boolean> {
-    const hung = this.#endpoints().filter((endpoint) => endpoint.isHung);
+    const hung = this.#endpoints.filter((endpoint) => endpoint.isHung);
     await Promise.all(hung.map((endpoint) => endpoint.probing));
     return hung.some((endpoint) => !endpoint.isHung);
   }
@@ -113,32 +113,38 @@ export class Cluster {
   }
 
   /** Starts the lookups that are due, and returns what a request should wait for. */
-  #refresh(): Promise<unknown> | undefined {
-    const hasHealthy = this.#addresses.some(({ endpoints }) => endpoints.some((endpoint) => endpoint.isHealthy));
-    const lookups = this.#addresses.map((address) => address.refresh(!hasHealthy));
-    if (!hasHealthy) {
-      return this.#waitForLookups(lookups);
+  #refresh(now: number): Promise<unknown> | undefined {
+    if (!this.#endpoints.some((endpoint) => endpoint.isHealthy)) {
+      return this.#waitForLookups(this.#addresses.map((address) => address.refresh(true, now)));
     }
-    return lookups.some((lookup) => lookup !== undefined) ? Promise.all(lookups) : undefined;
+    let lookups: Promise<unknown> | undefined;
+    for (const address of this.#addresses) {
+      const lookup = address.refresh(false, now);
+      if (lookup !== undefined) {
+        lookups = Promise.all([lookups, lookup]);
+      }
+    }
+    return lookups;
   }
 
   /** Without a connection to the owner, calls go to all nodes in turn, which also finds a node that is back. */
   #choose(key: string | undefined, tried: Endpoint[]): Endpoint | undefined {
-    const usable = [];
-    for (const endpoint of this.#endpoints()) {
+    const ownerName = key === undefined || this.#endpoints.length < 2 ? undefined : this.#placement.ownerOf(key);
+    let owner;
+    for (const endpoint of this.#endpoints) {
       if (endpoint.isHung) {
         endpoint.probe();
-      } else {
-        usable.push(endpoint);
+      } else if (ownerName && endpoint.node === ownerName && endpoint.isHealthy && !tried.includes(endpoint)) {
+        owner ??= endpoint;
       }
     }
+    return owner ?? this.#nextInTurn(tried);
+  }
+
+  #nextInTurn(tried: Endpoint[]): Endpoint | undefined {
+    const usable = this.#endpoints.filter((endpoint) => !endpoint.isHung);
     const untried = usable.filter((endpoint) => !tried.includes(endpoint));
     const healthy = untried.filter((endpoint) => endpoint.isHealthy);
-    const ownerName = key === undefined || healthy.length < 2 ? undefined : this.#placement.ownerOf(key);
-    const owner = ownerName && healthy.find((endpoint) => endpoint.node === ownerName);
-    if (owner) {
-      return owner;
-    }
     const best = [healthy, untried, usable].find((endpoints) => endpoints.length > 0);
     return best?.[this.#turn++ % best.length];
   }
@@ -148,7 +154,7 @@ export class Cluster {
     await new Promise<void>((resolve) => {
       const checks = lookups.map(async (lookup) => {
         await lookup;
-        if (this.#endpoints().some((endpoint) => endpoint.isHealthy)) {
+        if (this.#endpoints.some((endpoint) => endpoint.isHealthy)) {
           resolve();
         }
       });
@@ -156,13 +162,8 @@ export class Cluster {
     });
   }
 
-  #endpoints(): Endpoint[] {
-    // Several times as fast as flatMap.
-    return ([] as Endpoint[]).concat(...this.#addresses.map((address) => address.endpoints));
-  }
-
   #whyNoAttempt(): string {
-    if (this.#endpoints().length === 0) {
+    if (this.#endpoints.length === 0) {
       return this.#addresses.map((address) => address.failure).join("; ");
     }
     return "no node has answered in time";

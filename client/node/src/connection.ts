@@ -4,12 +4,13 @@ import { type ClientHttp2Session, type ClientHttp2Stream, constants } from "node
 
 import { CallStream, UnaryCall } from "./calls.js";
 import type { Failure } from "./failure.js";
-import type { Channel, OpenStream, Wait } from "./grpc-stream.js";
+import type { Channel, OpenStream } from "./grpc-stream.js";
 import type { LeaseKeeper } from "./lease-keeper.js";
 import type { Method, Owners } from "./messages.js";
 import { NodeClock } from "./node-clock.js";
 import { Session } from "./session.js";
 import type { Target, Transport } from "./transport.js";
+import type { Wait } from "./waiters.js";
 
 /** An idle connection is closed before a proxy or a NAT forgets it. */
 const IDLE_MS = 30_000;

@@ -33,14 +33,22 @@ function toJson(value: unknown, seen: Map<object, number>, depth: number): unkno
   switch (kind) {
     case "Object":
     case "NullObject": {
-      const entries = Object.entries(value).map(([name, item]) => [name, toJson(item, seen, depth + 1)]);
-      return kind === "Object" ? Object.fromEntries(entries) : [kind, Object.fromEntries(entries)];
+      // The spread makes each name an own property, so an assignment to "__proto__" changes no prototype.
+      const json: Record<string, unknown> = { ...value };
+      for (const name of Object.keys(json)) {
+        json[name] = toJson(json[name], seen, depth + 1);
+      }
+      return kind === "Object" ? json : [kind, json];
     }
     case "Array":
     case "Set":
-      return [kind, ...Array.from(value as Iterable<unknown>, (item) => toJson(item, seen, depth + 1))];
-    case "Map":
-      return [kind, ...[...(value as Map<unknown, unknown>)].flat().map((item) => toJson(item, seen, depth + 1))];
+    case "Map": {
+      const json: unknown[] = [kind];
+      for (const item of kind === "Map" ? [...(value as Map<unknown, unknown>)].flat() : (value as Iterable<unknown>)) {
+        json.push(toJson(item, seen, depth + 1));
+      }
+      return json;
+    }
     case "Date":
       // JSON writes the NaN of an invalid date as null.
       return [kind, (value as Date).getTime()];

@@ -72,8 +72,8 @@ export class GroupApi {
     const { group } = this;
     const keyBytes = bytesOf(key);
     const end = performance.now() + waitMs;
-    for (;;) {
-      const deadlineMs = Math.max(1, Math.ceil(end - performance.now()));
+    for (let leftMs = waitMs; ; leftMs = end - performance.now()) {
+      const deadlineMs = Math.max(1, Math.ceil(leftMs));
       const get = { group, key, keyBytes, depth, uncounted, deadlineMs };
       // The node's deadline comes first, so that it asks no call to load that the client has given up.
       const wait = { timeoutMs: deadlineMs + this.timeouts.nodeTimeoutMs };

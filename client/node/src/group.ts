@@ -137,10 +137,11 @@ export class Group {
     return { key, value, format: new Format(options), signal: options.signal };
   }
 
-  async #read<T>(read: Read<T>): Promise<T> {
-    if (!this.#bypass()) {
-      return this.#reader.read(read);
-    }
+  #read<T>(read: Read<T>): Promise<T> {
+    return this.#bypass() ? this.#loadDirectly(read) : this.#reader.read(read);
+  }
+
+  async #loadDirectly<T>(read: Read<T>): Promise<T> {
     this.#report.stats.directLoads++;
     return read.load();
   }
@@ -149,7 +150,7 @@ export class Group {
     wrapped: Wrapped<A, T>,
     signal: AbortSignal | undefined,
   ): CachedFunction<A, T> {
-    const call = (...args: A) => abortable(signal, async () => this.#read(wrapped.read(args, signal)));
+    const call = (...args: A) => abortable(signal, () => this.#read(wrapped.read(args, signal)));
     return Object.assign(call, {
       remove: async (...args: A) => this.remove(wrapped.keyOf(args).key, { signal }),
       removeAll: () => this.removePrefix(wrapped.prefix, { signal }),

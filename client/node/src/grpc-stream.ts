@@ -1,21 +1,15 @@
-// One gRPC stream: sends the requests of a tick together, and keeps the calls that wait for an answer.
+// One gRPC stream: sends the requests of a tick together, and passes the answers to their calls.
 
 import { type ClientHttp2Stream, constants, type IncomingHttpHeaders } from "node:http2";
-import { clearTimeout, setTimeout } from "node:timers";
 
 import { messageOf } from "./errors.js";
 import { Failure, failureIn, transportFailure } from "./failure.js";
 import { frame, FrameReader } from "./framing.js";
 import type { Method } from "./messages.js";
+import { type Wait, Waiters } from "./waiters.js";
 
 /** By default, nginx cuts a stream after 1 MiB. So it is replaced well before. */
 const MAX_SENT_BYTES = 512 << 10;
-
-export interface Wait {
-  timeoutMs: number;
-  /** Sockets keep no process alive. The timer of a call does, unless this is set. */
-  isBackground?: boolean;
-}
 
 /** What a connection needs from its streams. */
 export interface OpenStream {
@@ -32,18 +26,12 @@ export interface Channel {
   onData(): void;
 }
 
-interface Waiter<A> {
-  resolve(answer: A): void;
-  reject(failure: Failure): void;
-  timer: NodeJS.Timeout;
-}
-
 export abstract class GrpcStream<Request, Response, A> implements OpenStream {
   readonly #channel: Channel;
   readonly #method: Method<Request, Response>;
   readonly #stream: ClientHttp2Stream;
   readonly #frames = new FrameReader();
-  readonly #waiters = new Map<number, Waiter<A>>();
+  readonly #waiters = new Waiters<A>(() => this.#timeOut());
   #unsent: Request[] = [];
   #sentBytes = 0;
   #isRetired = false;
@@ -80,9 +68,7 @@ export abstract class GrpcStream<Request, Response, A> implements OpenStream {
   fail(failure: Failure): void {
     this.#refuseCalls();
     this.#failure ??= failure;
-    for (const id of this.#waiters.keys()) {
-      this.settle(id, this.#failure);
-    }
+    this.#waiters.failAll(this.#failure);
     this.#stream.close(constants.NGHTTP2_CANCEL);
   }
 
@@ -110,31 +96,14 @@ export abstract class GrpcStream<Request, Response, A> implements OpenStream {
     }
   }
 
-  protected wait(id: number, { timeoutMs, isBackground }: Wait): Promise<A> {
+  protected wait(id: number, wait: Wait): Promise<A> {
     this.#channel.onCall();
-    return new Promise((resolve, reject) => {
-      if (this.#failure !== undefined) {
-        return reject(this.#failure);
-      }
-      const timer = setTimeout(() => this.#timeOut(id), timeoutMs);
-      this.#waiters.set(id, { resolve, reject, timer: isBackground ? timer.unref() : timer });
-    });
+    return this.#failure === undefined ? this.#waiters.add(id, wait) : Promise.reject(this.#failure);
   }
 
   /** Returns whether a call was waiting. */
   protected settle(id: number, answer: A | Failure): boolean {
-    const waiter = this.#waiters.get(id);
-    if (waiter === undefined) {
-      return false;
-    }
-    this.#waiters.delete(id);
-    clearTimeout(waiter.timer);
-    if (answer instanceof Failure) {
-      waiter.reject(answer);
-    } else {
-      waiter.resolve(answer);
-    }
-    return true;
+    return this.#waiters.settle(id, answer);
   }
 
   /** Ends this side of the stream, after the requests so far. */
@@ -162,7 +131,7 @@ export abstract class GrpcStream<Request, Response, A> implements OpenStream {
     if (requests.length === 0 || !this.#stream.writable) {
       return;
     }
-    const bytes = frame(requests.map((request) => this.#method.request.encode(request).finish()));
+    const bytes = frame(requests.map((request) => this.#method.request.encode(request).finish(true)));
     this.#stream.write(bytes);
     this.#sentBytes += bytes.length;
     if (this.#sentBytes > MAX_SENT_BYTES) {
@@ -197,8 +166,7 @@ export abstract class GrpcStream<Request, Response, A> implements OpenStream {
   }
 
   /** Behind a proxy, this stream may lead to a hung node while the others are answered. So it is replaced. */
-  #timeOut(id: number): void {
-    this.settle(id, new Failure("timed out"));
+  #timeOut(): void {
     this.retire();
     if (this.isDone) {
       this.fail(new Failure("timed out"));

@@ -1,6 +1,8 @@
 // Checks keys, and derives them from the arguments of a wrapped function.
 
-import { createHash } from "node:crypto";
+import crypto from "node:crypto";
+
+import { LRUCache } from "lru-cache";
 
 import { messageOf } from "./errors.js";
 import { kindOf, MAX_DEPTH } from "./plain-data.js";
@@ -8,13 +10,20 @@ import { kindOf, MAX_DEPTH } from "./plain-data.js";
 /** Longer arguments are hashed, which keeps keys below the default limit of 1,024 bytes. */
 const MAX_ARGUMENT_BYTES = 512;
 
+/** A hash costs a fifth of a near hit, and the arguments of hits repeat. This keeps about 6,000 of them. */
+const recentVariants = new LRUCache<string, string>({
+  maxSize: 1 << 20,
+  sizeCalculation: (_, exact) => 160 + exact.length,
+});
+
 /**
  * Whether 42 and "42", or two orders of properties, mean the same depends on the function. So they share a key, which
  * lets a removal reach both, and differ in their variant, which keeps one from getting the other's result.
  */
 export interface FunctionKey {
   key: string;
-  variant: string;
+  /** What `variantOf` takes. */
+  exact: string;
 }
 
 /** The two descriptions of a value from which those are made. */
@@ -32,7 +41,7 @@ export function checkText(what: string, text: unknown): void {
 
 /** Keeps the start of a long key, for removals by prefix. The result is longer than any key that stays as it is. */
 export function shortKey(key: string): string {
-  if (Buffer.byteLength(key) <= MAX_ARGUMENT_BYTES) {
+  if (isShort(key)) {
     return key;
   }
   return `${Buffer.from(key).toString("utf8", 0, MAX_ARGUMENT_BYTES)}#${hash(key)}`;
@@ -50,18 +59,42 @@ export function functionPrefix(name: string): string {
 }
 
 export function functionKey(name: string, args: readonly unknown[]): FunctionKey {
-  const forms = args.map((argument, index) => {
-    try {
-      return formsOf(argument, 0);
-    } catch (error) {
-      const advice = "pass plain data, or select it with the option key";
-      throw new TypeError(`argument ${index + 1} of ${name} cannot be part of a key: ${messageOf(error)}; ${advice}`);
+  let all = "";
+  /** Without the `undefined` at the end. */
+  let loose = "";
+  let exact = "";
+  for (let index = 0; index < args.length; index++) {
+    const forms = formsOfArgument(name, args[index], index);
+    const comma = index === 0 ? "" : ",";
+    all += comma + forms.loose;
+    exact += comma + forms.exact;
+    if (args[index] !== undefined) {
+      loose = all;
     }
-  });
-  const given = forms.slice(0, args.findLastIndex((argument) => argument !== undefined) + 1);
-  const loose = given.map((form) => form.loose).join();
-  const shortened = Buffer.byteLength(loose) > MAX_ARGUMENT_BYTES ? `#${hash(loose)}` : loose;
-  return { key: `${functionPrefix(name)}${shortened})`, variant: hash(forms.map((form) => form.exact).join()) };
+  }
+  return { key: `${functionPrefix(name)}${isShort(loose) ? loose : `#${hash(loose)}`})`, exact };
+}
+
+export function variantOf(exact: string): string {
+  let variant = recentVariants.get(exact);
+  if (variant === undefined) {
+    variant = hash(exact);
+    recentVariants.set(exact, variant);
+  }
+  return variant;
+}
+
+function isShort(text: string): boolean {
+  return 3 * text.length <= MAX_ARGUMENT_BYTES || Buffer.byteLength(text) <= MAX_ARGUMENT_BYTES;
+}
+
+function formsOfArgument(name: string, argument: unknown, index: number): Forms {
+  try {
+    return formsOf(argument, 0);
+  } catch (error) {
+    const advice = "pass plain data, or select it with the option key";
+    throw new TypeError(`argument ${index + 1} of ${name} cannot be part of a key: ${messageOf(error)}; ${advice}`);
+  }
 }
 
 function formsOf(value: unknown, depth: number): Forms {
@@ -122,5 +155,8 @@ function formsOfPrimitive(value: unknown): Forms {
 
 /** The first 132 bits of SHA-256. */
 function hash(text: string): string {
-  return createHash("sha256").update(text).digest("base64url").slice(0, 22);
+  // The first is several times as fast, but needs Node.js 20.12.
+  const digest =
+    crypto.hash?.("sha256", text, "base64url") ?? crypto.createHash("sha256").update(text).digest("base64url");
+  return digest.slice(0, 22);
 }

@@ -38,7 +38,7 @@ export class LoadAttempt {
     this.callId = callId.toNumber();
     this.#session = session;
     this.#expiry = performance.now() + timeoutMs.toNumber();
-    this.#maxViewAgeMs = attempt.maxViewAgeMs?.toNumber() ?? 0;
+    this.#maxViewAgeMs = attempt.maxViewAgeMs.toNumber();
     this.#announceAboveBytes = announceAboveBytes || Infinity;
   }
 

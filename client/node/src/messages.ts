@@ -124,7 +124,7 @@ export interface SessionRequest {
 export interface GetterRequest {
   callId: Long;
   /** A call has one key, so this has one attempt. */
-  attempts: [{ id: Long; maxViewAgeMs: Long | null }];
+  attempts: [{ id: Long; maxViewAgeMs: Long }];
   timeoutMs: Long;
   announceAboveBytes: number;
 }
@@ -182,7 +182,7 @@ export interface StreamResponse extends Answer {
 }
 
 export interface MessageType<T> {
-  encode(message: T): { finish(): Uint8Array };
+  encode(message: T): { finish(withoutCopy?: boolean): Uint8Array };
   decode(bytes: Uint8Array): T;
 }
 

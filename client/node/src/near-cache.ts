@@ -13,6 +13,8 @@ const MISSES_PER_LOAN = 8;
 
 export class NearCache {
   readonly #copies: LRUCache<string, Copy>;
+  /** The start of the ids of each group that has lent. The reads of other groups need no lookup. */
+  readonly #prefixes = new Map<string, string>();
   /** Whether the last copy that was stored has evicted another. */
   #isFull = false;
 
@@ -26,27 +28,33 @@ export class NearCache {
 
   /** Returns the key's copy if it may be served at this moment. */
   find(group: string, key: string): Copy | undefined {
-    const copy = this.#copies.get(idOf(group, key));
+    const copy = this.#lookUp(group, key);
     return copy?.lease.allows(copy, key, new Moment()) ? copy : undefined;
   }
 
   /** Whether a miss should ask for a loan. A full cache replaces its invalid copies, and samples other keys. */
   wants(group: string, key: string): boolean {
-    return !this.#isFull || Math.random() * MISSES_PER_LOAN < 1 || this.#copies.has(idOf(group, key));
+    return !this.#isFull || Math.random() * MISSES_PER_LOAN < 1 || this.#lookUp(group, key) !== undefined;
   }
 
   set(group: string, key: string, copy: Copy): void {
     this.#isFull = false;
-    this.#copies.set(idOf(group, key), copy);
+    const prefix = this.#prefixes.get(group) ?? `${this.#prefixes.size} `;
+    this.#prefixes.set(group, prefix);
+    this.#copies.set(prefix + key, copy);
   }
 
   delete(group: string, key: string): void {
-    this.#copies.delete(idOf(group, key));
+    const prefix = this.#prefixes.get(group);
+    if (prefix !== undefined) {
+      this.#copies.delete(prefix + key);
+    }
   }
-}
 
-function idOf(group: string, key: string): string {
-  return `${group.length} ${group}${key}`;
+  #lookUp(group: string, key: string): Copy | undefined {
+    const prefix = this.#prefixes.get(group);
+    return prefix === undefined ? undefined : this.#copies.get(prefix + key);
+  }
 }
 
 function bytesOf({ body, contentType, tags }: Copy, id: string): number {

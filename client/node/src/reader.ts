@@ -49,7 +49,7 @@ export class Reader {
   readonly #results: Results;
   readonly #sameTicks: SameTicks;
   readonly #hasFallback: boolean;
-  readonly #batches = new Batches<Call>((calls) => this.#serveOrReject(calls));
+  readonly #batches = new Batches<Call>((calls) => this.#serve(calls));
   /** The keys whose undecodable entries are being removed. */
   readonly #replacing = new Set<string>();
 
@@ -81,7 +81,7 @@ export class Reader {
       await this.#sameTicks.gets.joinAnswered();
       return { value: near.value, ttlSeconds: Math.floor(Math.max(near.copy.ttlMs - near.copy.sent.ageMs, 0) / 1000) };
     }
-    const answer = await this.#sameTicks.gets.join(this.#orMiss(this.#api.getIfCached(key)));
+    const answer = await this.#sameTicks.gets.join(this.#api.getIfCached(key)).catch((error) => this.#asMiss(error));
     if (answer.kind !== "entry") {
       return undefined;
     }
@@ -121,30 +121,34 @@ export class Reader {
     return { value, copy };
   }
 
-  async #serveOrReject(calls: Call[]): Promise<void> {
-    try {
-      await this.#serve(calls);
-    } catch (error) {
-      calls.forEach((call) => call.reject(error));
-    }
-  }
-
   async #serve(calls: Call[]): Promise<void> {
     const first = calls.find(isWaiting);
     if (first === undefined) {
       return;
     }
     const depth = calls.reduce((deepest, call) => Math.max(deepest, call.depth), 0);
-    // An abort does not cancel the Get, which the others of the batch share.
-    const get = this.#api.get(first.key, this.#api.timeouts.loadTimeoutMs, depth);
-    const answer = await this.#sameTicks.gets.join(this.#orMiss(get));
-    if (answer.kind === "entry" && answer.isPrivate) {
-      // Another batch would again answer only one of them.
-      calls.splice(1).forEach((call) => void this.#serveOrReject([call]));
+    try {
+      let answer: Answer;
+      try {
+        // An abort does not cancel the Get, which the others of the batch share.
+        answer = await this.#sameTicks.gets.join(this.#api.get(first.key, this.#api.timeouts.loadTimeoutMs, depth));
+      } catch (error) {
+        answer = this.#asMiss(error);
+      }
+      if (answer.kind === "entry" && answer.isPrivate) {
+        // Another batch would again answer only one of them.
+        calls.splice(1).forEach((call) => void this.#serve([call]));
+      }
+      const missed = calls.filter((call) => isWaiting(call) && !this.#answerFromCache(call, answer));
+      if (missed.length > 0 || answer.kind === "load") {
+        await this.#serveMissed(missed, answer.kind === "load" ? answer.attempt : undefined);
+      }
+    } catch (error) {
+      calls.forEach((call) => call.reject(error));
     }
-    const missed = calls.filter((call) => isWaiting(call) && !this.#answerFromCache(call, answer));
-    const attempt = answer.kind === "load" ? answer.attempt : undefined;
-    const [loader, ...others] = missed;
+  }
+
+  async #serveMissed([loader, ...others]: Call[], attempt: LoadAttempt | undefined): Promise<void> {
     if (loader === undefined) {
       attempt?.end();
       return;
@@ -159,24 +163,20 @@ export class Reader {
     }
   }
 
-  /** With the fallback, an outage is a miss. */
-  async #orMiss(get: Promise<Answer>): Promise<Answer> {
-    try {
-      return await get;
-    } catch (error) {
-      if (!(error instanceof CacheError)) {
-        throw error;
-      }
-      if (error.code !== "unavailable") {
-        this.#report.refused(error);
-        throw error;
-      }
-      this.#report.unavailable(error.message);
-      if (!this.#hasFallback) {
-        throw error;
-      }
-      return { kind: "no value" };
+  /** With the fallback, an outage is a miss. Throws any other error. */
+  #asMiss(error: unknown): Answer {
+    if (!(error instanceof CacheError)) {
+      throw error;
     }
+    if (error.code !== "unavailable") {
+      this.#report.refused(error);
+      throw error;
+    }
+    this.#report.unavailable(error.message);
+    if (!this.#hasFallback) {
+      throw error;
+    }
+    return { kind: "no value" };
   }
 
   /** Returns whether the call has its value. */

@@ -5,8 +5,8 @@ import { performance } from "node:perf_hooks";
 
 import type { Connection } from "./connection.js";
 import { Failure } from "./failure.js";
-import type { Wait } from "./grpc-stream.js";
 import { AttemptOutcome, REMOVE, type RemoveRequest, type RemoveResponse } from "./messages.js";
+import type { Wait } from "./waiters.js";
 
 const FIRST_LIFETIME_MS = 1000;
 

@@ -27,16 +27,20 @@ export class SameTick {
   }
 
   /** Settles like the request, but together with the others of this tick. A lone request never waits. */
-  async join<T>(request: Promise<T>): Promise<T> {
+  join<T>(request: Promise<T>): Promise<T> {
     const answers = this.#starting ?? this.#startTick();
     answers.missing++;
-    try {
-      return await request;
-    } finally {
-      // A test runner may have replaced `nextTick`.
-      this.#endTick(answers);
-      await answers.arrive();
-    }
+    return new Promise((resolve) => {
+      const arrive = (settle: () => void) => {
+        // A test runner may have replaced `nextTick`.
+        this.#endTick(answers);
+        answers.arrive(settle);
+      };
+      request.then(
+        (answer) => arrive(() => resolve(answer)),
+        () => arrive(() => resolve(request)),
+      );
+    });
   }
 
   /**
@@ -69,8 +73,9 @@ class Answers {
   nextTurn: Promise<void> | undefined;
   readonly #requests: Requests;
   readonly #start = performance.now();
-  readonly #held: (() => void)[] = [];
+  #held: (() => void)[] = [];
   #heldSince = 0;
+  #heldUntil = 0;
   #timer: NodeJS.Timeout | undefined;
   #check: NodeJS.Immediate | undefined;
 
@@ -78,23 +83,36 @@ class Answers {
     this.#requests = requests;
   }
 
-  arrive(): Promise<void> {
-    this.missing--;
-    clearTimeout(this.#timer);
-    clearImmediate(this.#check);
+  arrive(settle: () => void): void {
+    this.#held.push(settle);
+    if (--this.missing === 0) {
+      return this.#release();
+    }
     const now = performance.now();
-    if (this.#held.length === 0) {
+    if (this.#held.length === 1) {
       this.#heldSince = now;
     }
-    const released = new Promise<void>((resolve) => this.#held.push(resolve));
-    const waitMs = Math.ceil(Math.min(this.#quietMs(now), this.#heldSince + MAX_HOLD_MS - now));
-    if (this.missing === 0 || waitMs <= 0) {
+    this.#heldUntil = Math.min(now + this.#quietMs(now), this.#heldSince + MAX_HOLD_MS);
+    if (this.#heldUntil <= now) {
       this.#release();
-    } else {
-      // Timers run before I/O, so after a pause of this process, the responses have not been read yet.
-      this.#timer = setTimeout(() => (this.#check = setImmediate(() => this.#release())), waitMs);
+    } else if (this.#held.length === 1) {
+      this.#startTimer(now);
     }
-    return released;
+  }
+
+  /** Later answers do not move the timer, but have it started again. */
+  #startTimer(now: number): void {
+    const until = this.#heldUntil;
+    const check = () => {
+      const later = performance.now();
+      if (this.#heldUntil > Math.max(until, later)) {
+        this.#startTimer(later);
+      } else {
+        this.#release();
+      }
+    };
+    // Timers run before I/O, so after a pause of this process, the responses have not been read yet.
+    this.#timer = setTimeout(() => (this.#check = setImmediate(check)), Math.ceil(until - now));
   }
 
   #quietMs(now: number): number {
@@ -102,6 +120,10 @@ class Answers {
   }
 
   #release(): void {
-    this.#held.splice(0).forEach((resolve) => resolve());
+    clearTimeout(this.#timer);
+    clearImmediate(this.#check);
+    const held = this.#held;
+    this.#held = [];
+    held.forEach((settle) => settle());
   }
 }

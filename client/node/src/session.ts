@@ -1,7 +1,8 @@
 // The stream that carries Gets, the node's requests to load their keys, and the results. See session.proto.
 
 import { type Failure, failureOf, reasonOf } from "./failure.js";
-import { type Channel, GrpcStream, type Wait } from "./grpc-stream.js";
+import { type Channel, GrpcStream } from "./grpc-stream.js";
+import { InFlight } from "./in-flight.js";
 import type { LeaseKeeper } from "./lease-keeper.js";
 import type { Borrowing } from "./lease.js";
 import { LoadAttempt } from "./load-attempt.js";
@@ -19,6 +20,7 @@ import {
   type SessionResponse,
 } from "./messages.js";
 import { Moment } from "./moment.js";
+import type { Wait } from "./waiters.js";
 
 /** With one more call or result, a message stays below the node's limit of 256 KiB. */
 const FULL_MESSAGE_BYTES = 128 << 10;
@@ -55,9 +57,9 @@ export class Session extends GrpcStream<SessionRequest, SessionResponse, Reply> 
   #unsentBytes = 0;
   /** When the request was begun that is sent next. */
   #unsentSince = new Moment();
-  readonly #attempts = new Map<number, LoadAttempt>();
-  readonly #attemptsByCall = new Map<number, LoadAttempt>();
-  readonly #gets = new Map<number, OpenGet>();
+  readonly #attempts = new InFlight<number, LoadAttempt>();
+  readonly #attemptsByCall = new InFlight<number, LoadAttempt>();
+  readonly #gets = new InFlight<number, OpenGet>();
 
   constructor(
     channel: Channel,
@@ -131,7 +133,7 @@ export class Session extends GrpcStream<SessionRequest, SessionResponse, Reply> 
 
   /** Whether the node may still take the attempt's result. */
   isOpen(attempt: LoadAttempt): boolean {
-    return !this.hasFailed && this.#attempts.has(attempt.id);
+    return !this.hasFailed && this.#attempts.get(attempt.id) !== undefined;
   }
 
   protected override get isDone(): boolean {

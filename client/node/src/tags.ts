@@ -22,6 +22,9 @@ export function isTooLong(tag: string): boolean {
 /** Throws a TypeError unless the header Cache-Tag can carry the tags, so that callers over HTTP can name them too. */
 export function distinctTags(tags: readonly string[]): string[] {
   checkList("tags", tags);
+  if (tags.length === 0) {
+    return [];
+  }
   if (tags.some((tag) => isTooLong(tag) || /[,\p{Control}]|^ | $/u.test(tag))) {
     throw new TypeError(`a tag has over ${MAX_TAG_BYTES} bytes, a comma, a control character or a space at one end`);
   }

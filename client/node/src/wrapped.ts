@@ -2,7 +2,7 @@
 
 import { decode, encode } from "./encoding.js";
 import { Format } from "./format.js";
-import { checkFunctionName, type FunctionKey, functionKey, functionPrefix } from "./keys.js";
+import { checkFunctionName, type FunctionKey, functionKey, functionPrefix, variantOf } from "./keys.js";
 import type { ValueOptions, WrapOptions } from "./options.js";
 import type { Read } from "./reader.js";
 
@@ -41,25 +41,25 @@ export class Wrapped<A extends unknown[], T> {
   }
 
   read(given: A, signal: AbortSignal | undefined): Read<T> {
-    const { key, variant } = this.keyOf(given);
+    const { key, exact } = this.keyOf(given);
     // The function runs later than its call, when the caller may have changed an argument.
     const needsCopy = this.#options.key === undefined && given.some((argument) => typeof argument === "object");
     const args = needsCopy ? (decode(encode(given)) as A) : given;
     const { ttlMs, version, codec } = this.#options;
     const options: ValueOptions<T> = {
       ttlMs: typeof ttlMs === "function" ? (value) => ttlMs(value, ...args) : ttlMs,
-      tags: (value) => this.#tagsOf(value, args, variant),
+      tags: (value) => this.#tagsOf(value, args, exact),
       version,
       codec,
     };
-    const format = new Format(options, variant);
+    const format = new Format(options, variantOf(exact));
     return { subject: this.#name, key, format, load: () => this.#load.apply(undefined, args), signal };
   }
 
   /** Throws if the result must not be cached. */
-  #tagsOf(value: T, args: A, variant: string): readonly string[] {
+  #tagsOf(value: T, args: A, exact: string): readonly string[] {
     // Such arguments cannot be copied, because they need not be plain data.
-    if (this.#options.key !== undefined && this.keyOf(args).variant !== variant) {
+    if (this.#options.key !== undefined && this.keyOf(args).exact !== exact) {
       throw new TypeError("an argument was changed during the call");
     }
     const { tags = [] } = this.#options;

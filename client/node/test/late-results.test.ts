@@ -85,7 +85,7 @@ test("a late result is not cached at a node that does not state the age that it 
   proxy.handle = async (request) => {
     const response = await proxy.forward(request);
     if (response.load !== undefined) {
-      response.load.attempts[0].maxViewAgeMs = null;
+      Reflect.deleteProperty(response.load.attempts[0], "maxViewAgeMs");
     }
     return response;
   };
