@@ -3,6 +3,7 @@
 mod chart;
 mod commands;
 mod compression;
+mod functions;
 pub(crate) mod overload;
 mod pages;
 mod rows;
@@ -23,6 +24,7 @@ use groupcache_tools::progress::Progress;
 use crate::bench::commands::Commands;
 
 const MAIN: &str = "main";
+const FUNCTIONS: &str = "functions";
 const MIXES: &str = "mixes";
 const COSTS: &str = "costs";
 const GO_CLIENT: &str = "go-client";
@@ -30,14 +32,14 @@ const CAPACITY: &str = "capacity";
 const COMPRESSION: &str = "compression";
 const OVERLOAD: &str = "overload";
 const GOODPUT: &str = "goodput";
-const PYTHON_CLIENT: &str = "python-client";
 const HANDOFF: &str = "handoff";
 
 /// The benchmarks that have a section in the results page.
-const SECTIONS: [&str; 8] = [MAIN, MIXES, COSTS, GO_CLIENT, CAPACITY, COMPRESSION, OVERLOAD, GOODPUT];
+const SECTIONS: [&str; 9] =
+    [MAIN, FUNCTIONS, MIXES, COSTS, GO_CLIENT, CAPACITY, COMPRESSION, OVERLOAD, GOODPUT];
 
 /// The other values of `--only`. Validated here because the benchmark binary takes minutes to build.
-const OTHERS: [&str; 23] = [
+const OTHERS: [&str; 22] = [
     "hit",
     "memory",
     "entries",
@@ -59,11 +61,10 @@ const OTHERS: [&str; 23] = [
     "forwarded-large",
     "forwarded-many",
     "scripts",
-    PYTHON_CLIENT,
     HANDOFF,
 ];
 
-const WITHOUT_JSON: [&str; 5] = [MIXES, GO_CLIENT, OVERLOAD, PYTHON_CLIENT, HANDOFF];
+const WITHOUT_JSON: [&str; 5] = [FUNCTIONS, MIXES, GO_CLIENT, OVERLOAD, HANDOFF];
 
 /// The options of `cargo xtask bench`.
 #[derive(Args)]
@@ -81,8 +82,8 @@ pub(crate) struct BenchCommand {
     /// Get rough results from at most 2 short rounds. `main` then takes about a minute
     #[arg(long)]
     quick: bool,
-    /// Measure this node binary in the benchmarks that start node processes
-    #[arg(long, value_name = "PROGRAM", conflicts_with = "write")]
+    /// Measure this node binary in the benchmarks that start node processes. With --write, only in `functions`
+    #[arg(long, value_name = "PROGRAM")]
     node: Option<PathBuf>,
     /// Compare with this node, such as an earlier release, in `mixes`, `costs`, `full`, `value-*` and `forwarded*`
     #[arg(long, value_name = "PROGRAM", conflicts_with = "write")]
@@ -103,6 +104,11 @@ pub(crate) struct BenchCommand {
     /// `cargo xtask optimize`. Needs root
     #[arg(long, conflicts_with_all = ["quick", "output"])]
     write: bool,
+    /// Only build and install what the benchmarks need
+    #[arg(long)]
+    build_only: bool,
+    #[command(flatten)]
+    functions: functions::FunctionsOptions,
 }
 
 /// The benchmarks that have their own options, and the step that measures nothing.
@@ -137,7 +143,9 @@ pub(crate) fn run(options: &BenchCommand, progress: &Progress) -> Result<()> {
     for name in names {
         let result = progress.step(&format!("measuring {name}"), || {
             let mut parts = commands.prepare(name)?;
-            if options.write {
+            if options.build_only {
+                Ok(())
+            } else if options.write {
                 write_section(name, &mut parts, scratch.path(), &interrupt)
             } else {
                 parts.iter_mut().try_for_each(|part| interrupt.run(part))
@@ -154,6 +162,10 @@ pub(crate) fn run(options: &BenchCommand, progress: &Progress) -> Result<()> {
 }
 
 fn selected(options: &BenchCommand) -> Result<Vec<&str>> {
+    ensure!(
+        !options.write || options.node.is_none() || options.only == [FUNCTIONS],
+        "--write takes --node only with --only {FUNCTIONS}: the other sections are of the optimized node"
+    );
     let can_write = |name: &str| name != COMPRESSION || compression::has_all_files(&options.values);
     if options.only.is_empty() && options.write {
         return Ok(SECTIONS.into_iter().filter(|name| can_write(name)).collect());
@@ -209,6 +221,13 @@ mod tests {
     fn has_compression(arguments: &str) -> Result<bool> {
         let arguments = Arguments::try_parse_from(arguments.split(' '))?;
         Ok(selected(&arguments.options)?.contains(&COMPRESSION))
+    }
+
+    #[test]
+    fn only_functions_is_written_with_another_node() {
+        assert!(has_compression("bench --write --node old --only functions").is_ok());
+        assert!(has_compression("bench --write --node old --only functions,mixes").is_err());
+        assert!(has_compression("bench --write --node old").is_err());
     }
 
     #[test]

@@ -25,6 +25,17 @@ pub(crate) fn test_command() -> Result<Command> {
     Ok(go)
 }
 
+/// The benchmark fails if a value is wrong, or the function runs too often or too seldom.
+#[test]
+fn the_benchmark_of_cached_functions_has_its_rows_and_the_mix() -> Result<()> {
+    let mut go = go::command(&host::workspace().join("tests/bench/functions"))?;
+    go.args(["run", ".", "-languages=go", "-rows=hit-32,batch,near,miss-32,removal-32", "-sizes=1"]);
+    go.args(["-direct=false", "-rounds=1", "-quick", "-node"]);
+    let table = run::output(go.arg(settings::program("groupcache-node")?))?;
+    ensure!(table.matches("| 1 | Go |").count() == 6 && !table.contains("NaN"), "{table}");
+    Ok(())
+}
+
 /// Runs the programs of the migration guide, with the guide's configuration.
 #[test]
 fn programs_work_with_the_client_from_a_git_repository() -> Result<()> {

@@ -18,8 +18,13 @@ use crate::go::test_command;
 
 /// The Go client, and the benchmarks and test programs that share its dependencies.
 const GO_MODULES: [&str; 3] = [go_module::FOLDER, "tests/bench", ORDINARY_WORK];
-const PYTHON_SOURCES: [&str; 4] =
-    ["client/python/groupcache", "client/python/tests", "examples/python", "tests/bench/python-client"];
+const PYTHON_SOURCES: [&str; 5] = [
+    "client/python/groupcache",
+    "client/python/tests",
+    "examples/python",
+    "tests/bench/functions/python",
+    "tests/bench/python-client",
+];
 /// The test programs that use Redis clients, with a directory for each language.
 const REDIS_TESTS: [&str; 2] = ["e2e/redis-clients", "e2e/frameworks"];
 

@@ -8,11 +8,11 @@ use groupcache_local_kubernetes::images::build::{self, NODE};
 use groupcache_local_kubernetes::images::optimize;
 use groupcache_local_kubernetes::output::Output;
 use groupcache_tools::progress::Progress;
-use groupcache_tools::{cargo, conda, go, go_bench, host, programs, python, run};
+use groupcache_tools::{cargo, conda, go, go_bench, host, programs, run};
 
 use crate::bench::{
-    BenchCommand, CAPACITY, COMPRESSION, COSTS, GO_CLIENT, GOODPUT, HANDOFF, MAIN, MIXES, OVERLOAD,
-    PYTHON_CLIENT, overload,
+    BenchCommand, CAPACITY, COMPRESSION, COSTS, FUNCTIONS, GO_CLIENT, GOODPUT, HANDOFF, MAIN, MIXES,
+    OVERLOAD, functions, overload,
 };
 
 /// The rows of the main table, besides `cluster`, whose fifty nodes take half a minute to start.
@@ -50,6 +50,7 @@ impl<'a> Commands<'a> {
     pub(super) fn prepare(&mut self, name: &str) -> Result<Vec<Command>> {
         Ok(match name {
             MAIN => vec![self.main_table()?],
+            FUNCTIONS => vec![self.functions()?],
             MIXES => vec![self.mixes()?],
             COSTS => vec![self.costs(&[COSTS])?, self.costs(&PROXY_ROWS)?],
             GO_CLIENT => vec![
@@ -60,7 +61,6 @@ impl<'a> Commands<'a> {
             COMPRESSION => vec![self.beside_valkey(&VALUE_ROWS, self.rounds(ROUNDS))?],
             OVERLOAD => vec![self.overload()?],
             GOODPUT => vec![self.goodput()?],
-            PYTHON_CLIENT => vec![self.python_client()?],
             HANDOFF => vec![
                 self.handoff(&["--entries=5000000", "--value-bytes=40"])?,
                 self.handoff(&["--entries=65536", "--value-bytes=32768"])?,
@@ -69,18 +69,22 @@ impl<'a> Commands<'a> {
         })
     }
 
-    /// The node of the images, or with `--write` that of a release, unless the user has named another. It is not built
-    /// together with the benchmark, whose dependencies would turn on features of tokio and axum that the images lack.
+    /// With `--write`, the node of a release.
     pub(super) fn node(&mut self) -> Result<PathBuf> {
         if let Some(node) = &self.node {
             return Ok(std::path::absolute(node)?);
         }
-        if self.options.write {
-            return Ok(self.node.insert(optimize::node(self.progress)?).clone());
-        }
-        let mut programs = build::programs(&[NODE], self.progress)?;
-        let node = programs.remove(NODE.program).context("the node was not built")?;
+        let node = if self.options.write { optimize::node(self.progress)? } else { self.plain_node()? };
         Ok(self.node.insert(node).clone())
+    }
+
+    /// The node of the images, unless the user has named another. It is not built together with the benchmark, whose
+    /// dependencies would turn on features of tokio and axum that the images lack.
+    fn plain_node(&self) -> Result<PathBuf> {
+        if let Some(node) = &self.options.node {
+            return Ok(std::path::absolute(node)?);
+        }
+        build::programs(&[NODE], self.progress)?.remove(NODE.program).context("the node was not built")
     }
 
     fn main_table(&mut self) -> Result<Command> {
@@ -156,18 +160,12 @@ impl<'a> Commands<'a> {
         Ok(bench)
     }
 
-    fn python_client(&mut self) -> Result<Command> {
-        // Debian's Redis is too old for the client-side cache of redis-py.
-        let redis = conda::ensure("redis-server=8.8", self.progress)?.join("redis-server");
-        let wheel = python::build_wheel(&cargo::host_target()?, "release", self.scratch, self.progress)?;
-        run::output(python::install_into(self.scratch).arg("--no-deps").arg(wheel))?;
-        let tests = host::workspace().join(python::CLIENT).join("tests");
-        let libraries = python::ensure_test_libraries(self.progress)?;
-        let mut bench = Command::new("python3");
-        bench.arg(host::workspace().join("tests/bench/python-client/compare.py"));
-        bench.arg(redis).arg(self.rounds(ROUNDS).to_string());
-        bench.env("PYTHONPATH", std::env::join_paths([self.scratch, &tests, &libraries])?);
-        bench.env("GROUPCACHE_NODE", self.node()?);
+    fn functions(&mut self) -> Result<Command> {
+        let mut bench = functions::command(&self.options.functions, self.scratch, self.progress)?;
+        bench.arg("-node").arg(self.plain_node()?).arg(format!("-rounds={}", self.rounds(ROUNDS)));
+        if self.options.quick {
+            bench.arg("-quick");
+        }
         Ok(bench)
     }
 

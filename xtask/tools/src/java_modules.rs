@@ -21,7 +21,7 @@ pub const CLIENT: &str = "client";
 pub const STARTER: &str = "spring-boot-starter";
 
 /// The goal that writes the libraries of each module into its `target/class-path`.
-const WRITE_CLASS_PATH: [&str; 3] = [
+pub const WRITE_CLASS_PATH: [&str; 3] = [
     "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath",
     "-Dmdep.outputFile=target/class-path",
     "-DincludeScope=runtime",

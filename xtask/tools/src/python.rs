@@ -56,11 +56,17 @@ pub fn assemble_client(compiled: &Compiled, progress: &Progress) -> Result<OsStr
     if folder.exists() {
         fs::remove_dir_all(&folder)?;
     }
+    assemble_in(folder, extension.as_std_path(), progress)
+}
+
+/// Like [`assemble_client`], in a new directory and with any build of the extension module.
+pub fn assemble_in(folder: PathBuf, extension: &Path, progress: &Progress) -> Result<OsString> {
     fs::create_dir(&folder)?;
     run::output(
         Command::new("cp").arg("-R").arg(host::workspace().join(CLIENT).join("groupcache")).arg(&folder),
     )?;
-    fs::copy(extension, folder.join("groupcache/_native.abi3.so"))?;
+    fs::copy(extension, folder.join("groupcache/_native.abi3.so"))
+        .with_context(|| format!("copying {}", extension.display()))?;
     Ok(env::join_paths([folder, ensure_test_libraries(progress)?])?)
 }
 
