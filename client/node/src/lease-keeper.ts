@@ -113,7 +113,7 @@ export class LeaseKeeper implements EndOfProcess {
     const delaysWrites = this.#hasLoans && this.#mayBeValid;
     const nearHits = this.#lease?.takeHits();
     this.#detach();
-    this.#forget();
+    this.#lease = undefined;
     session?.sendLease({ release: true, nearHits });
     const confirmed = delaysWrites ? session?.probe({ timeoutMs: MAX_LEASE_MS }) : undefined;
     session?.retire();
@@ -166,17 +166,11 @@ export class LeaseKeeper implements EndOfProcess {
     }
   }
 
-  /** Another id means another node, or one that has forgotten the lease (C12). */
+  /** Another id means another node, or one that has forgotten the lease. The old copies then stay suspended (C12). */
   #adopt(id: Uint8Array): void {
     if (this.#lease === undefined || Buffer.compare(this.#lease.id, Buffer.from(id)) !== 0) {
-      this.#forget();
       this.#lease = id.length > 0 ? new Lease(id, this.#cache, this.#use) : undefined;
     }
-  }
-
-  #forget(): void {
-    this.#lease?.end();
-    this.#lease = undefined;
   }
 
   #sendHeartbeat(carrier: Carrier, opening: Pick<LeaseRequest, "resumable" | "resume"> = {}): void {

@@ -83,14 +83,9 @@ export class Lease {
     }
   }
 
-  /** Its copies are not served until the next renewal. */
+  /** Its copies are not served until the next renewal, if there is one. */
   suspend(): void {
     this.#validMs = -Infinity;
-  }
-
-  /** C7. */
-  end(): void {
-    this.#recalledBelow = Infinity;
   }
 
   /** C3. */
