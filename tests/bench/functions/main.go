@@ -52,7 +52,7 @@ func main() {
 	flag.BoolVar(&p.directWrites, "direct", true, "wait for direct writes, or else disable them")
 	flag.BoolVar(&p.quick, "quick", false, "make a tenth of the calls, and do not warm up JIT compilers")
 	node := flag.String("node", "groupcache-node", "the node binary")
-	rustDriver := flag.String("rust-driver", "functions-driver", "the binary of the Rust driver")
+	rustDriver := flag.String("rust-driver", "rust-driver", "the binary of the Rust driver")
 	sizeList := flag.String("sizes", "3,12", "the numbers of nodes")
 	languageList := flag.String("languages", "all", "the languages")
 	rowList := flag.String("rows", "all", "the rows")

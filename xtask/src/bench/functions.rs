@@ -33,7 +33,7 @@ pub(super) struct FunctionsOptions {
     /// The numbers of nodes in `functions`
     #[arg(long, default_value = "3,12")]
     sizes: String,
-    /// For `functions`, take functions-driver and libgroupcache_python.so from this directory instead of building them
+    /// For `functions`, take rust-driver and libgroupcache_python.so from this directory instead of building them
     #[arg(long, value_name = "DIRECTORY")]
     drivers: Option<PathBuf>,
 }
@@ -70,7 +70,7 @@ pub(super) fn command(options: &FunctionsOptions, scratch: &Path, progress: &Pro
             Some(drivers) => std::path::absolute(drivers)?,
             None => build_rust(progress)?,
         };
-        bench.arg("-rust-driver").arg(built.join("functions-driver"));
+        bench.arg("-rust-driver").arg(built.join("rust-driver"));
         if has(Language::Python) {
             let extension = built.join("libgroupcache_python.so");
             bench.env("PYTHONPATH", python::assemble_in(scratch.join("python"), &extension, progress)?);
@@ -93,7 +93,7 @@ fn build_spring(target: &Path, progress: &Progress) -> Result<OsString> {
 fn build_rust(progress: &Progress) -> Result<PathBuf> {
     let mut build = cargo::command();
     build.args(["build", "--release", "--locked"]);
-    build.args(["--package=groupcache-functions-driver", "--package=groupcache-python"]);
+    build.args(["--package=groupcache-rust-driver", "--package=groupcache-python"]);
     progress.step("building the drivers of Rust and Python", || run::inherit_output(&mut build))?;
     Ok(cargo::target_folder()?.join("release"))
 }
