@@ -48,7 +48,7 @@ impl Language {
     pub fn supports(self, feature: Feature) -> bool {
         let features: &[Feature] = match self {
             Rust | Go | Python | Java => &[NearCache, Tags, Flush, PlainEntries, KeyValue, Sessions],
-            Node => &[Tags, PlainEntries],
+            Node => &[NearCache, Tags, PlainEntries],
             Spring => &[NearCache, Flush],
         };
         features.contains(&feature)
@@ -90,7 +90,7 @@ pub const DIRECT_WRITES: Row = Row { needs: &[NearCache, PlainEntries], slow: &[
 /// No write undoes a later one, on bad routes and in a rolling restart.
 pub const LATE_WRITES: Row = Row { needs: &[PlainEntries], slow: &[] };
 /// A client with a near cache is frozen.
-pub const FROZEN: Row = Row { needs: &[NearCache, Tags, Flush], slow: &[Java] };
+pub const FROZEN: Row = Row { needs: &[NearCache, Tags, PlainEntries], slow: &[Java] };
 /// Many processes keep the same keys, and die.
 pub const FLEET: Row = Row { needs: &[NearCache, Tags, Flush, Sessions], slow: &[Java] };
 /// Proxies cut the streams of sessions.

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use groupcache_e2e::contract::{FROZEN, Language};
+use groupcache_e2e::contract::{FROZEN, Feature, Language};
 use groupcache_e2e::driver::{self, ANSWER_LIMIT, Call, Driver, GROUP};
 use groupcache_e2e::node::Nodes;
 use groupcache_e2e::scenario::{Scenario, format_time};
@@ -57,7 +57,8 @@ fn check(language: Language, nodes: &Nodes) -> Result<String> {
     let current = version.clone();
     let source = driver::source(move |_| format!("={}", current.load(Ordering::SeqCst)));
     let holder = Driver::start(NAME, language, &nodes.addresses(), NEAR_BYTES, source.clone())?;
-    let writer = Driver::start(NAME, language, &nodes.addresses(), 0, source)?;
+    let flushing = if language.supports(Feature::Flush) { language } else { Language::Rust };
+    let writer = Driver::start(NAME, flushing, &nodes.addresses(), 0, source)?;
     writer.run("flush")?;
     borrow(&holder, "=0")?;
     write_within(PROMPT, &writer, &REMOVALS).context("with a running client")?;
