@@ -2,11 +2,13 @@
 //!
 //! Test programs run concurrently, so each reserves blocks of ports: it listens on a block's first port until it exits.
 
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result};
+use socket2::{Domain, Socket, Type};
 
 /// Below the ephemeral ports, so that no connection takes one before its server listens.
 const PORTS: Range<u16> = 19_000..30_000;
@@ -54,11 +56,21 @@ impl Allocator {
             }
             let ports = self.unused.start..self.unused.start + count;
             self.unused.start = ports.end;
-            if ports.clone().all(|port| listen(port).is_some()) {
+            if ports.clone().all(|port| probe(port).is_ok()) {
                 return Some(ports);
             }
         }
     }
+}
+
+/// Binds a port if no program listens on it. It must not listen itself: a child that another thread is starting shares
+/// the socket until its `exec`, and would keep the port from its server.
+fn probe(port: u16) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
+    // As std does. On Windows, the option would allow binding a port that is in use.
+    socket.set_reuse_address(cfg!(unix))?;
+    socket.bind(&SocketAddr::from((HOST, port)).into())?;
+    Ok(socket)
 }
 
 #[cfg(test)]
@@ -73,5 +85,14 @@ mod tests {
         let ports: BTreeSet<u16> =
             (0..100).flat_map(|turn| programs[turn % 2].allocate(4).unwrap()).collect();
         assert_eq!(ports.len(), 400);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_probe_finds_a_server_but_does_not_keep_one_from_starting() {
+        let address = free_port();
+        let _inherited_by_a_child = probe(address.port()).unwrap();
+        let _server = TcpListener::bind(address).unwrap();
+        assert!(probe(address.port()).is_err());
     }
 }
