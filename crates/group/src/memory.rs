@@ -114,7 +114,8 @@ impl NodeTables {
         let total = budgets.iter().copied().fold(0, u64::saturating_add);
         memory.tables.set_ceiling(total / CEILING_DIVISOR, groups.len());
         let excess = memory.tables.excess() as u64;
-        let in_caches = (excess + memory.tables.extra_room()).min(total / MAX_ROOM_DIVISOR);
+        let max_room = (total / MAX_ROOM_DIVISOR).saturating_sub(self.groups.pool().lent_from_minimums());
+        let in_caches = (excess + memory.tables.extra_room()).min(max_room);
         for (group, budget) in groups.iter().zip(budgets) {
             let share = u128::from(in_caches) * u128::from(budget) / u128::from(total.max(1));
             group.caches().make_room_for_tables(share as u64);

@@ -33,6 +33,9 @@ const HALF_LIFE: Duration = Duration::from_secs(600);
 /// Each group keeps at least an equal share divided by this.
 const MINIMUM_DIVISOR: u64 = 8;
 
+/// A group may lend 1/4 of its minimum, which leaves it room for its largest entry.
+const LENT_MINIMUM_DIVISOR: u64 = 4;
+
 /// Covers what the store adds to the largest entry.
 const ENTRY_MARGIN: u64 = 1 << 10;
 
@@ -54,7 +57,7 @@ pub struct PoolSettings {
 /// Memory that the pooled groups do without.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Loan {
-    /// By how much their limits were lowered.
+    /// By how much they were told to shrink.
     pub granted: u64,
     /// The part of that which they have freed so far.
     pub available: u64,
@@ -76,9 +79,14 @@ impl Pool {
         self.lock().contains(name)
     }
 
-    /// Lends memory to the node's connections, in place of the last loan. Each group keeps its minimum.
+    /// Lends memory to the node's connections, in place of the last loan. Each group still caches its largest entry.
     pub fn lend(&self, bytes: u64) -> Loan {
         self.lock().lend(bytes)
+    }
+
+    /// The part of the loan for which the groups make room within their limits.
+    pub(crate) fn lent_from_minimums(&self) -> u64 {
+        self.lock().lent_from_minimums
     }
 
     /// Moves memory between the groups, and keeps the predictions of all groups up to date, until it is dropped.
@@ -104,9 +112,11 @@ impl Pool {
 #[derive(Default)]
 pub(crate) struct Allocation {
     settings: PoolSettings,
-    /// The size of the pool, and the part of it that is lent.
+    /// The size of the pool, and by how much a loan has lowered the groups' limits.
     bytes: u64,
     lent: u64,
+    /// The rest of that loan.
+    lent_from_minimums: u64,
     /// What the groups that forbid eviction hold beyond their budgets.
     overdrawn: u64,
     pooled: Vec<PooledGroup>,
@@ -149,6 +159,8 @@ impl Allocation {
 
     /// Divides the memory between the groups of a new configuration, before the new ones serve.
     pub(crate) fn assign<'a>(&mut self, groups: impl Iterator<Item = &'a Arc<Group>>) {
+        let lent_from_minimums = self.lent_from_minimums;
+        self.lend_from_minimums(0);
         let previous = std::mem::take(&mut self.pooled);
         self.fixed.clear();
         for group in groups {
@@ -170,6 +182,7 @@ impl Allocation {
             }
         }
         self.fit(self.lent.min(self.max_loan()));
+        self.lend_from_minimums(lent_from_minimums);
         self.cover_overdrafts();
     }
 
@@ -181,10 +194,9 @@ impl Allocation {
             .filter_map(|group| Some((group.key_value()?, over_budget(group))))
             .filter(|(engine, _)| engine.forbids_eviction())
             .collect();
-        let minimums: u64 = self.pooled.iter().map(|pooled| pooled.share.minimum).sum();
         let used: u64 = self.pooled.iter().map(|pooled| pooled.share.used).sum();
         let unused = self.bytes.saturating_sub(self.lent + used);
-        let most = self.bytes.saturating_sub(self.lent + minimums) / SPARE_DIVISOR;
+        let most = self.bytes.saturating_sub(self.lent + self.minimums()) / SPARE_DIVISOR;
         let spare = most.min(unused + self.bytes / ADVANCE_DIVISOR);
         let overdrawn = groups.iter().map(|(_, excess)| excess).sum();
         for (engine, excess) in &groups {
@@ -196,18 +208,39 @@ impl Allocation {
     }
 
     fn lend(&mut self, bytes: u64) -> Loan {
-        let granted = bytes.min(self.max_loan());
-        if granted != self.lent {
-            self.fit(granted);
+        let lent = bytes.min(self.max_loan());
+        if lent != self.lent {
+            self.fit(lent);
         }
+        self.lend_from_minimums(bytes - lent);
+        let granted = lent + self.lent_from_minimums;
         let claimed = self.pooled.iter().map(PooledGroup::claim).sum::<u64>() + self.over_budgets();
-        Loan { granted, available: self.bytes.saturating_sub(claimed).min(granted) }
+        let available = (self.bytes + self.lent_from_minimums).saturating_sub(claimed);
+        Loan { granted, available: available.min(granted) }
+    }
+
+    /// With many groups or large values the minimums take the whole pool, and would leave connections nothing.
+    fn lend_from_minimums(&mut self, wanted: u64) {
+        if wanted == 0 && self.lent_from_minimums == 0 {
+            return;
+        }
+        let minimums = self.minimums();
+        let most =
+            (minimums / LENT_MINIMUM_DIVISOR).min(minimums.saturating_sub(self.bytes / MINIMUM_DIVISOR));
+        self.lent_from_minimums = wanted.min(most);
+        for PooledGroup { group, share, .. } in &self.pooled {
+            let part = shares::scale_down(share.minimum, minimums, self.lent_from_minimums);
+            group.caches().make_room_for_connections(part);
+        }
+    }
+
+    fn minimums(&self) -> u64 {
+        self.pooled.iter().map(|pooled| pooled.share.minimum).sum()
     }
 
     /// Without pooled groups, the connections already have all that the budgets leave.
     fn max_loan(&self) -> u64 {
-        let minimums = self.pooled.iter().map(|pooled| pooled.share.minimum).sum();
-        if self.pooled.is_empty() { 0 } else { self.bytes.saturating_sub(minimums) }
+        if self.pooled.is_empty() { 0 } else { self.bytes.saturating_sub(self.minimums()) }
     }
 
     /// Divides what this loan leaves of the pool.

@@ -535,7 +535,15 @@ impl Caches {
         }
     }
 
-    /// The memory of both caches, without the room for tables.
+    /// The same for connections, within the same third. Unlike a lower limit, it still admits the largest entry.
+    pub fn make_room_for_connections(&self, bytes: u64) {
+        let before = self.main.store.write(|writer| std::mem::replace(&mut writer.state.lent_bytes, bytes));
+        if bytes > before {
+            self.changes.notify_one();
+        }
+    }
+
+    /// The memory of both caches, without that room.
     pub fn memory(&self) -> CacheMemory {
         let main = self.main.store.write(|writer| writer.memory());
         let hot = self.hot.store.write(|writer| writer.memory());

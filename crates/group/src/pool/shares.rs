@@ -85,7 +85,7 @@ pub(super) fn fit(shares: &mut [&mut Share], pool: u64) {
 }
 
 /// Reduces one part of a sum so that all parts fit into the limit.
-fn scale_down(part: u64, sum: u64, limit: u64) -> u64 {
+pub(super) fn scale_down(part: u64, sum: u64, limit: u64) -> u64 {
     if sum <= limit { part } else { (u128::from(part) * u128::from(limit) / u128::from(sum)) as u64 }
 }
 

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use groupcache_cluster::answer::Origin;
 use groupcache_cluster::loader::{FnLoader, Loaded, Loader};
 use groupcache_cluster::loading::Loading;
@@ -155,6 +156,42 @@ async fn lent_memory_is_available_once_it_is_free_and_never_comes_from_a_budget(
     assert_eq!([node.limit("pooled"), node.limit("fixed")], [MEMORY / 16, MEMORY / 2]);
     node.0.pool().lend(0);
     assert_eq!(node.limit("pooled"), MEMORY / 2);
+}
+
+/// Catches: connections that are refused because the minimums take the pool, and a loan that makes values too large.
+#[tokio::test(start_paused = true)]
+async fn groups_lend_from_their_minimums_and_still_cache_their_largest_value() {
+    const LARGEST_BYTES: usize = 800 << 10;
+    let names = ["a", "b", "c", "d"];
+    let node = Node::start(&names.map(|name| (name, None)));
+    let loader: Arc<dyn Loader> =
+        Arc::new(FnLoader::new("zeros", |_| async { Ok(Loaded::value(vec![0; VALUE_BYTES])) }));
+    let with_large_values = |name| {
+        let settings = Settings { max_value_bytes: LARGEST_BYTES, ..Settings::new(name, 1) };
+        (settings, Loading::ByLoader(loader.clone()))
+    };
+    node.0.configure(names.map(with_large_values).into());
+    let counted = || node.0.all().iter().map(|group| group.caches().memory().counted).sum::<u64>();
+    let fill = async || {
+        for name in names {
+            node.get_all(name, 0..400).await;
+        }
+    };
+    fill().await;
+    let loan = node.0.pool().lend(MEMORY);
+    assert!(loan.granted >= MEMORY / 4 && loan.available < MEMORY / 20, "{loan:?}");
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(node.0.pool().lend(MEMORY).available, loan.granted);
+    assert!(counted() <= MEMORY - loan.granted, "{}", counted());
+
+    let group = node.group("a");
+    group.set(key("large"), Bytes::from(vec![1; LARGEST_BYTES]), default_deadline()).await.unwrap();
+    let cached = group.cached(b"large", Origin::Client).expect("it is cached");
+    assert_eq!(cached.entry.value_bytes(), LARGEST_BYTES);
+
+    node.0.pool().lend(0);
+    fill().await;
+    assert!(counted() > MEMORY * 9 / 10, "{}", counted());
 }
 
 #[tokio::test(start_paused = true)]

@@ -45,6 +45,8 @@ pub(super) struct WriteState {
     uncounted_bytes: usize,
     /// The memory of the node's tables that this store makes room for.
     pub(super) table_bytes: u64,
+    /// The same for its connections.
+    pub(super) lent_bytes: u64,
     /// The memory of all shards.
     allocated: usize,
     samples: u64,
@@ -66,6 +68,7 @@ impl WriteState {
             reserved_bytes: 0,
             uncounted_bytes: UNCOUNTED_BYTES,
             table_bytes: 0,
+            lent_bytes: 0,
             allocated: 0,
             samples: 0,
         }
@@ -91,7 +94,8 @@ impl Writer<'_> {
     /// The size of the store. The charges assume full pages and an average index, so what is allocated may be more.
     pub(super) fn size(&self) -> Size {
         let stored = self.stored_bytes();
-        let bytes = stored + self.state.table_bytes.min(stored / TABLE_SHARE) + self.compression_bytes();
+        let room = (self.state.table_bytes + self.state.lent_bytes).min(stored / TABLE_SHARE);
+        let bytes = stored + room + self.compression_bytes();
         Size { bytes, entries: self.state.queues.entries() as u64 }
     }
 
