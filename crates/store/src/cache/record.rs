@@ -146,11 +146,14 @@ impl<'a> Record<'a> {
     }
 
     /// The metadata.
-    #[inline]
+    #[inline(always)]
     pub fn metadata(&self) -> Metadata {
-        if !self.header.has(HAS_METADATA) {
-            return Metadata::NONE;
-        }
+        if self.header.has(HAS_METADATA) { self.stored_metadata() } else { Metadata::NONE }
+    }
+
+    /// Out of line, so that a hit without metadata pays only for the check.
+    #[inline(never)]
+    fn stored_metadata(self) -> Metadata {
         let range = self.metadata_range();
         content_types::restore(&self.body()[range.clone()])
             .unwrap_or_else(|| Metadata::from_encoded(self.owned(range)))
