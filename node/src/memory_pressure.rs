@@ -21,28 +21,21 @@ const FREE_DIVISOR: u64 = 3;
 /// They give up at most 1/8 of the limit, which is more than the gaps take.
 const MAX_ROOM_DIVISOR: u64 = 8;
 
-/// They get it back in this many steps. That takes a minute, so the next burst of a flood still finds the room.
-const RETURN_STEPS: u64 = 600;
-
-/// How much memory the entries should leave free.
+/// When entries must leave memory free, and how much at most.
 struct Room {
     threshold: u64,
     max_bytes: u64,
-    bytes: u64,
 }
 
 impl Room {
     fn new(memory: Memory) -> Self {
         let threshold = memory.limit - (memory.limit - memory.groups) / FREE_DIVISOR;
-        Room { threshold, max_bytes: memory.limit / MAX_ROOM_DIVISOR, bytes: 0 }
+        Room { threshold, max_bytes: memory.limit / MAX_ROOM_DIVISOR }
     }
 
-    fn adjust(&mut self, used: u64) {
-        if used > self.threshold {
-            self.bytes = (self.bytes + used - self.threshold).min(self.max_bytes);
-        } else {
-            self.bytes = self.bytes.saturating_sub(self.max_bytes.div_ceil(RETURN_STEPS));
-        }
+    /// The room to request if the process uses this much, although entries already leave some.
+    fn needed(&self, used: u64, left: u64) -> u64 {
+        if used > self.threshold { (left + used - self.threshold).min(self.max_bytes) } else { 0 }
     }
 }
 
@@ -52,17 +45,17 @@ pub(crate) async fn relieve_forever(memory: Memory, tables: TableBudget) {
     if resident_bytes().is_none() {
         tracing::warn!("the resident memory cannot be read, so no entries are evicted near the memory limit");
     }
-    let mut room = Room::new(memory);
+    let room = Room::new(memory);
     loop {
         // A reading fails while the process has no free file descriptor.
         let Some(resident) = resident_bytes() else {
             sleep(INTERVAL).await;
             continue;
         };
-        let had_room = room.bytes > 0;
         let sockets = cgroup::socket_bytes().unwrap_or(0);
-        room.adjust(resident + sockets);
-        if room.bytes > 0 && !had_room {
+        let left = tables.extra_room();
+        let needed = room.needed(resident + sockets, left);
+        if needed > 0 && left == 0 {
             tracing::info!(
                 resident,
                 sockets,
@@ -70,8 +63,8 @@ pub(crate) async fn relieve_forever(memory: Memory, tables: TableBudget) {
                 "evicting entries to stay within the memory limit"
             );
         }
-        tables.set_extra_room(room.bytes);
-        let is_idle = room.bytes == 0 && resident + sockets < room.threshold / 2;
+        tables.request_room(needed);
+        let is_idle = resident + sockets < room.threshold / 2;
         sleep(if is_idle { IDLE_INTERVAL } else { INTERVAL }).await;
     }
 }
@@ -91,25 +84,14 @@ mod tests {
     #[test]
     fn entries_stay_below_the_threshold_whatever_the_share_of_the_groups() {
         for (groups_mib, resident_mib) in [(700, 900), (880, 960)] {
-            let mut room = room(groups_mib);
-            room.adjust(resident_mib * MIB);
-            assert_eq!(room.bytes, 0);
-            room.adjust((resident_mib + 1) * MIB);
-            assert_eq!(room.bytes, MIB);
+            let room = room(groups_mib);
+            assert_eq!(room.needed(resident_mib * MIB, MIB), 0);
+            assert_eq!(room.needed((resident_mib + 1) * MIB, MIB), 2 * MIB);
         }
     }
 
     #[test]
-    fn the_room_is_bounded_and_is_returned_slowly() {
-        let mut room = room(700);
-        for _ in 0..10 {
-            room.adjust(950 * MIB);
-        }
-        assert_eq!(room.bytes, 125 * MIB);
-        for _ in 0..RETURN_STEPS {
-            assert!(room.bytes > 0);
-            room.adjust(800 * MIB);
-        }
-        assert_eq!(room.bytes, 0);
+    fn the_room_is_bounded() {
+        assert_eq!(room(700).needed(950 * MIB, 100 * MIB), 125 * MIB);
     }
 }

@@ -60,6 +60,7 @@ pub async fn make_room_forever(groups: Arc<Groups>) {
             trim_at = Instant::now() + TRIM_INTERVAL;
         }
         tables.measure();
+        tables.groups.memory().tables.return_room();
         tables.make_room();
         let measure_at = Instant::now() + MEASURE_INTERVAL;
         while timeout_at(measure_at, tables.groups.memory().tables.growth()).await.is_ok() {

@@ -385,13 +385,12 @@ fn entries_leave_the_extra_room_free_and_get_it_back() {
     let group = node.groups.get("g0").unwrap();
     node.fill(&group);
     let full = node.counted();
-    node.groups.memory().tables.set_extra_room(GROUPS_BYTES / 4);
+    node.groups.memory().tables.request_room(GROUPS_BYTES / 4);
     node.wait(Duration::from_secs(1));
     assert!(node.counted() < full - GROUPS_BYTES / 5, "{:?}", memory::usage(&node.groups));
     assert_eq!(node.groups.memory().working.taken(), 0);
-    node.groups.memory().tables.set_extra_room(0);
+    node.wait(Duration::from_secs(60));
     let keys = node.new_keys(usize::try_from(GROUPS_BYTES).unwrap() / 2 / LARGE_BYTES, LARGE_BYTES, 1);
-    node.wait(Duration::from_secs(1));
     node.load(&group, &keys);
     assert!(node.counted() > full - GROUPS_BYTES / 10, "{:?}", memory::usage(&node.groups));
 }

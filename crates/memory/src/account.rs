@@ -5,6 +5,7 @@
 //! hold the memory that their answer to the other needs.
 
 use crate::budget::Budget;
+use crate::budget::backing::{Backing, WaitsFor};
 use crate::holders::Holders;
 use crate::table_budget::{Table, TableBudget};
 use crate::working_memory::{Purpose, WorkingMemory};
@@ -49,23 +50,23 @@ impl MemoryAccount {
     pub fn new(floor: u64) -> Self {
         let working = WorkingMemory::unlimited();
         let peer_holders = Holders::of_peers();
-        let for_clients = |floor| Budget::within(&working, floor, Some(working.holders()));
-        // Calls wait here because of a source or another node, so no client pays for that.
-        let for_loads = |floor| Budget::within(&working, floor, None);
+        let tables = TableBudget::unlimited();
+        let budget = |floor, waits_for| Budget::backed(floor, Backing::new(&working, &tables, waits_for));
+        let clients = || WaitsFor::Holders(working.holders().clone());
         MemoryAccount {
-            requests: for_clients(0),
-            messages: for_clients(0),
-            loads: for_loads(floor),
-            fetches: for_loads(0),
-            batches: for_loads(0),
-            zone_batches: for_loads(0),
-            peer_batches: for_loads(0),
-            waiting_values: for_clients(0),
-            client_responses: for_clients(floor),
-            peer_responses: Budget::within(&working, floor, Some(&peer_holders)),
+            requests: budget(0, clients()),
+            messages: budget(0, clients()),
+            loads: budget(floor, WaitsFor::Transfer),
+            fetches: budget(0, WaitsFor::Transfer),
+            batches: budget(0, WaitsFor::Loads),
+            zone_batches: budget(0, WaitsFor::Loads),
+            peer_batches: budget(0, WaitsFor::Loads),
+            waiting_values: budget(0, clients()),
+            client_responses: budget(floor, clients()),
+            peer_responses: budget(floor, WaitsFor::Holders(peer_holders.clone())),
             peer_holders,
             working,
-            tables: TableBudget::unlimited(),
+            tables,
         }
     }
 
@@ -171,13 +172,46 @@ mod tests {
         }
     }
 
-    /// Catches: one large value that leaves a small node no memory for connections.
+    /// Catches: one large value that leaves a small node no memory for connections, or for smaller values.
     #[test]
-    fn an_overdraft_takes_only_what_values_may_have() {
+    fn an_overdraft_leaves_memory_to_others() {
         let account = account(8 * MIB);
         let _large = account.requests.try_reserve(GroupId(1), 8 * MIB).unwrap();
-        assert_eq!(account.working.free_for_values(), 0);
+        assert!(account.requests.try_reserve(GroupId(2), 2 * MIB).is_some());
         assert!(account.working.try_charge(Purpose::Client, 1 << 20).is_some());
+    }
+
+    /// Catches: the largest values in all steps at once, which together exceed the node's limit.
+    #[test]
+    fn entries_make_room_for_the_overdrafts_that_the_margin_does_not_cover() {
+        let account = account(0);
+        account.tables.set_margin(8 * MIB);
+        let overdraw = |budget: &Budget| budget.try_reserve(GroupId(1), 8 * MIB).unwrap();
+        let _request = overdraw(&account.requests);
+        assert_eq!(account.tables.extra_room(), 0);
+        let load = overdraw(&account.loads);
+        drop(overdraw(&account.client_responses));
+        assert_eq!(account.tables.extra_room(), 16 * MIB);
+        (0..60).for_each(|_| account.tables.return_room());
+        assert_eq!(account.tables.extra_room(), 8 * MIB);
+        drop(load);
+        (0..60).for_each(|_| account.tables.return_room());
+        assert_eq!(account.tables.extra_room(), 0);
+    }
+
+    /// Catches: writes, hits and small batches that wait for the slow sources of other groups.
+    #[test]
+    fn the_batches_of_many_groups_leave_memory_to_all_other_calls() {
+        let account = account(18 * MIB);
+        let mut waiting = Vec::new();
+        for group in 0..48 {
+            waiting.extend(std::iter::from_fn(|| account.batches.try_reserve(GroupId(group), 2 * MIB)));
+        }
+        for budget in [&account.batches, &account.requests, &account.waiting_values] {
+            // Two, because one could be an overdraft.
+            let small = [100, 101].map(|group| budget.try_reserve(GroupId(group), 128 << 10));
+            assert!(small.iter().all(Option::is_some));
+        }
     }
 
     #[test]

@@ -11,12 +11,12 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
+use crate::budget::backing::Backing;
 use crate::budget::queues::{Claim, Queues};
-use crate::holders::Holders;
 use crate::refusals::Refusals;
 use crate::retry::retry_until;
-use crate::working_memory::{Purpose, WorkingMemory};
 
+pub(crate) mod backing;
 mod backlog;
 mod queues;
 #[cfg(test)]
@@ -78,14 +78,13 @@ impl Budget {
     /// A budget with only this much memory of its own.
     #[must_use]
     pub fn fixed(bytes: u64) -> Self {
-        Budget::new(Queues::new(bytes, None, None), None)
+        Budget::new(Queues::new(bytes, None), None)
     }
 
-    /// A budget that takes from the working memory what it holds beyond its `floor`. Calls that wait for it reclaim
-    /// memory from these `holders`.
-    pub(crate) fn within(memory: &WorkingMemory, floor: u64, holders: Option<&Holders>) -> Self {
-        let queues = Queues::new(floor, Some(memory.charge(Purpose::Value)), holders.cloned());
-        Budget::new(queues, Some(memory.refusals().clone()))
+    /// A budget that takes from the working memory what it holds beyond its `floor`.
+    pub(crate) fn backed(floor: u64, backing: Backing) -> Self {
+        let refusals = backing.working().refusals().clone();
+        Budget::new(Queues::new(floor, Some(backing)), Some(refusals))
     }
 
     fn new(queues: Queues, refusals: Option<Refusals>) -> Self {

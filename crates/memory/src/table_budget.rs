@@ -3,6 +3,8 @@
 //! An invalidation must never wait or fail for memory, so a charge here is never refused. The tables have a guaranteed
 //! part, and cached entries make room for the rest. To bound that, the tables of invalidations and feeds share a
 //! ceiling, at which each merges its records and so invalidates more than was asked.
+//!
+//! Entries also leave extra room for a while: for overdrafts, and when the process is close to its limit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -16,6 +18,9 @@ const STEP_BYTES: usize = 256 << 10;
 /// group would make the others lose their entries.
 const MIN_SHARE_DIVISOR: usize = 4;
 
+/// The extra room shrinks by 1/16 per second, so the next burst of a flood still finds it.
+const ROOM_RETURN_DIVISOR: u64 = 16;
+
 /// What a table is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Table {
@@ -25,6 +30,8 @@ pub enum Table {
     ChangeFeeds,
     /// What groups take beside their entries and invalidations. Each of these tables has a bound of its own.
     Groups,
+    /// No table: values that exceed the working memory, because their calls could otherwise never continue.
+    Overdrafts,
 }
 
 /// The budget. Cheap to clone; clones share it.
@@ -34,10 +41,11 @@ pub struct TableBudget(Arc<Counters>);
 #[derive(Debug)]
 struct Counters {
     /// By [`Table`].
-    bytes: [AtomicUsize; 3],
+    bytes: [AtomicUsize; 4],
     guaranteed: AtomicUsize,
     ceiling: AtomicUsize,
     min_share: AtomicUsize,
+    margin: AtomicU64,
     extra_room: AtomicU64,
     grown: Notify,
 }
@@ -51,6 +59,7 @@ impl TableBudget {
             guaranteed: AtomicUsize::new(usize::MAX),
             ceiling: AtomicUsize::new(usize::MAX),
             min_share: AtomicUsize::new(0),
+            margin: AtomicU64::new(u64::MAX),
             extra_room: AtomicU64::new(0),
             grown: Notify::new(),
         }))
@@ -70,14 +79,27 @@ impl TableBudget {
         self.0.min_share.store(ceiling / groups.max(1) / MIN_SHARE_DIVISOR, Ordering::Relaxed);
     }
 
-    /// Asks entries to leave this much memory free, beside the room for the [excess](Self::excess).
-    pub fn set_extra_room(&self, bytes: u64) {
-        if self.0.extra_room.swap(bytes, Ordering::Relaxed) < bytes {
+    /// Sets how much overdrafts may take before entries have to make room.
+    pub fn set_margin(&self, bytes: u64) {
+        self.0.margin.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Asks entries to leave at least this much memory free, beside the room for the [excess](Self::excess).
+    pub fn request_room(&self, bytes: u64) {
+        if self.0.extra_room.fetch_max(bytes, Ordering::Relaxed) < bytes {
             self.0.grown.notify_one();
         }
     }
 
-    /// What [`Self::set_extra_room`] has asked for.
+    /// Gives a part of that room back to the entries. Call it once per second.
+    pub fn return_room(&self) {
+        let room = self.extra_room();
+        let step = (room / ROOM_RETURN_DIVISOR).max(STEP_BYTES as u64);
+        // A concurrent request only raises it, so this cannot underflow.
+        self.0.extra_room.fetch_sub(step.min(room.saturating_sub(self.uncovered())), Ordering::Relaxed);
+    }
+
+    /// What is left of the room that was [requested](Self::request_room).
     #[must_use]
     pub fn extra_room(&self) -> u64 {
         self.0.extra_room.load(Ordering::Relaxed)
@@ -113,6 +135,10 @@ impl TableBudget {
         TableCharge { budget: self.clone(), table, bytes: AtomicUsize::new(0) }
     }
 
+    fn uncovered(&self) -> u64 {
+        (self.bytes(Table::Overdrafts) as u64).saturating_sub(self.0.margin.load(Ordering::Relaxed))
+    }
+
     fn under_ceiling(&self) -> usize {
         self.bytes(Table::Invalidations) + self.bytes(Table::ChangeFeeds)
     }
@@ -123,7 +149,9 @@ impl TableBudget {
 
     fn add(&self, table: Table, bytes: usize) {
         let before = self.counter(table).fetch_add(bytes, Ordering::Relaxed);
-        if (before + bytes) / STEP_BYTES > before / STEP_BYTES {
+        if table == Table::Overdrafts {
+            self.request_room(self.uncovered());
+        } else if (before + bytes) / STEP_BYTES > before / STEP_BYTES {
             self.0.grown.notify_one();
         }
     }

@@ -5,6 +5,7 @@
 //! Guarantee: P6.
 
 mod large_pages;
+mod largest_calls;
 mod long;
 mod mix;
 mod slow_clients;

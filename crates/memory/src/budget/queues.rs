@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use crate::budget::backing::{Backing, WaitsFor};
 use crate::budget::backlog::Backlog;
 use crate::budget::{GroupId, IfLate, PermitError};
 use crate::holders::{Demand, Holders, MOMENT};
-use crate::working_memory::Charge;
 
 /// The sizes at which the next size class begins.
 const SIZE_CLASSES: [u64; 3] = [64 << 10, 512 << 10, 4 << 20];
@@ -93,9 +93,7 @@ impl Queue {
 #[derive(Debug, Default)]
 pub(super) struct Queues {
     floor: u64,
-    /// The working memory for the overdraft, and for what the other claims hold beyond the floor.
-    charge: Option<Charge>,
-    holders: Option<Holders>,
+    backing: Option<Backing>,
     queues: Vec<Queue>,
     /// The size of the granted claims.
     pub(super) held: u64,
@@ -107,8 +105,8 @@ pub(super) struct Queues {
 }
 
 impl Queues {
-    pub(super) fn new(floor: u64, charge: Option<Charge>, holders: Option<Holders>) -> Self {
-        Queues { floor, charge, holders, ..Queues::default() }
+    pub(super) fn new(floor: u64, backing: Option<Backing>) -> Self {
+        Queues { floor, backing, ..Queues::default() }
     }
 
     #[cfg(test)]
@@ -190,14 +188,13 @@ impl Queues {
         let demand = Demand { bytes, room, since: Instant::now(), deadline: Some(deadline) };
         // While waiting calls take too much memory, none may wait until it is urgent.
         let is_urgent = if_late == IfLate::Reject;
-        let may_reclaim =
-            self.holders.as_ref().is_some_and(|holders| holders.could_reclaim(demand, is_urgent));
+        let may_reclaim = self.holders().is_some_and(|holders| holders.could_reclaim(demand, is_urgent));
         if may_reclaim { Ok(()) } else { Err(PermitError::Overloaded) }
     }
 
     /// Asks slow clients for the memory that the most urgent claim of each queue needs.
     pub(super) fn reclaim(&mut self) {
-        let Some(holders) = &self.holders else { return };
+        let Some(holders) = self.holders().cloned() else { return };
         let available = self.available();
         let now = Instant::now();
         for queue in &mut self.queues {
@@ -254,13 +251,22 @@ impl Queues {
     fn fits(&self, claim: Claim) -> bool {
         let Some(left) = self.available().checked_sub(claim.bytes) else { return false };
         let held = self.held_by_queue(claim);
-        held == 0 || held + claim.bytes <= left
+        // Nobody can take memory back from a slow source, so even the first claims of many groups must leave some.
+        let waits_for_loads = matches!(self.backing, Some(Backing { waits_for: WaitsFor::Loads, .. }));
+        (held == 0 && !waits_for_loads) || held + claim.bytes <= left
+    }
+
+    fn holders(&self) -> Option<&Holders> {
+        match &self.backing.as_ref()?.waits_for {
+            WaitsFor::Holders(holders) => Some(holders),
+            WaitsFor::Transfer | WaitsFor::Loads => None,
+        }
     }
 
     /// What is free in the floor, and for values in the working memory.
     fn available(&self) -> u64 {
         let in_floor = self.floor.saturating_sub(self.held - self.overdrawn());
-        let shared = self.charge.as_ref().map_or(0, |charge| charge.budget().free_for_values() as u64);
+        let shared = self.backing.as_ref().map_or(0, |backing| backing.working().free_for_values() as u64);
         in_floor.saturating_add(shared)
     }
 
@@ -301,12 +307,8 @@ impl Queues {
 
     fn update_charge(&mut self) {
         let overdrawn = self.overdrawn();
-        if let Some(charge) = &mut self.charge {
-            charge.resize((self.held - overdrawn).saturating_sub(self.floor) as usize);
-            // The margin of the limit covers the rest, so one large value does not lock out connections and calls.
-            if overdrawn > 0 {
-                charge.resize(charge.bytes() + charge.budget().free_for_values().min(overdrawn as usize));
-            }
+        if let Some(backing) = &mut self.backing {
+            backing.resize((self.held - overdrawn).saturating_sub(self.floor) as usize, overdrawn as usize);
         }
     }
 
