@@ -1,7 +1,9 @@
 //! [`Group`], the main type of this crate: a read-through cache or a key-value group.
 
 use std::borrow::Borrow;
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 
 use groupcache_cluster::budget::ValueBudget;
 use groupcache_cluster::caller::CallerLoader;
@@ -127,18 +129,29 @@ impl Group {
     ///
     /// # Errors
     /// See [`GetFailure`]. An invalid string key gives [`LoadError::Failed`].
-    pub async fn get(
+    pub fn get(
         &self,
         key: impl IntoKey,
         origin: Origin,
         deadline: Instant,
-    ) -> Result<Answer, GetFailure> {
-        if let Some(answer) = self.cached(key.bytes(), origin) {
-            return Ok(answer);
-        }
-        let key = key.into_key(self.settings().max_key_bytes).map_err(LoadError::invalid_key)?;
-        // Boxed, so that a hit does not reserve space for a large future.
-        Box::pin(self.get_uncached(key, origin, deadline)).await
+    ) -> impl Future<Output = Result<Answer, GetFailure>> {
+        let mut key = Some(key);
+        let mut miss = None;
+        // An `async fn` cannot be inlined, so it would copy the answer of each hit twice more.
+        poll_fn(
+            #[inline(always)]
+            move |cx| {
+                if let Some(key) = key.take() {
+                    if let Some(answer) = self.cached(key.bytes(), origin) {
+                        return Poll::Ready(Ok(answer));
+                    }
+                    let key = key.into_key(self.settings().max_key_bytes).map_err(LoadError::invalid_key)?;
+                    // Boxed, so that a hit does not reserve space for a large future.
+                    miss = Some(Box::pin(self.get_uncached(key, origin, deadline)));
+                }
+                miss.as_mut().map_or(Poll::Pending, |miss| miss.as_mut().poll(cx))
+            },
+        )
     }
 
     /// The fast path: returns a fresh entry that needs no refresh, without waiting or copying. On `None` nothing is
