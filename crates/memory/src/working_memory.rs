@@ -270,14 +270,17 @@ impl WorkingMemory {
     }
 
     /// Waits for a moment while other calls hold most of the memory. It is for a read that takes far less before it
-    /// starts, and would be refused afterwards.
+    /// starts, and would be refused afterwards. Behind slow clients it starts, so that it can reclaim their memory.
     pub async fn wait_for_headroom(&self) {
         if self.has_headroom() {
             return;
         }
         let deadline = Instant::now() + MAX_HEADROOM_WAIT;
+        let room = (self.own_limit() / RESERVE_DIVISOR) as u64;
+        let demand = Demand { bytes: 0, room, since: Instant::now(), deadline: Some(deadline) };
+        let is_ready = || self.has_headroom() || self.0.holders.could_reclaim(demand, true);
         // At the deadline the usual rules decide.
-        self.wait_until(&self.0.first_for_headroom, deadline, || self.has_headroom()).await;
+        self.wait_until(&self.0.first_for_headroom, deadline, is_ready).await;
     }
 
     /// Asks slow clients for memory when none is free. False if they have none.

@@ -55,15 +55,27 @@ async fn count_served(calls: Vec<JoinHandle<bool>>) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_small_call_cuts_off_only_the_largest_slow_holder() {
+async fn a_smaller_call_cuts_off_only_the_largest_slow_holder() {
     let account = account();
     let smaller = send(&account, 3 * MIB, 400 * KIB, LONG);
     let larger = send(&account, 8 * MIB, 400 * KIB, LONG);
     sleep(2 * GRACE).await;
     let began = Instant::now();
-    assert!(is_served(&account, 20 * KIB, LONG).await);
+    assert!(is_served(&account, 3_900 * KIB, LONG).await);
     assert!(began.elapsed() < 2 * MOMENT);
     assert_eq!([smaller.await.unwrap(), larger.await.unwrap()], [true, false]);
+}
+
+/// Catches: a read that waits for memory which slow clients will not return, before it may queue and reclaim it.
+#[tokio::test(start_paused = true)]
+async fn a_read_does_not_wait_for_headroom_behind_slow_clients() {
+    let account = account();
+    let _calls = account.working.try_charge(Purpose::Call, 5 << 20).unwrap();
+    let _slow = send(&account, 8 * MIB, 400 * KIB, LONG);
+    sleep(STEP).await;
+    assert!(timeout(STEP, account.working.wait_for_headroom()).await.is_err());
+    sleep(GRACE).await;
+    assert!(timeout(STEP, account.working.wait_for_headroom()).await.is_ok());
 }
 
 /// Catches: slow clients that cut each other off, although all can finish in time.
