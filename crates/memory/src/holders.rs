@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// How long a call waits before it asks for memory, and then for that memory before it asks another holder.
-pub(crate) const MOMENT: Duration = Duration::from_millis(100);
+pub(crate) const RECLAIM_DELAY: Duration = Duration::from_millis(100);
 
 /// A holder is slow once it is [`GRACE`] behind this rate.
 const BYTES_PER_SECOND: f64 = (1 << 20) as f64;
@@ -26,7 +26,7 @@ const MIN_GRACE: Duration = Duration::from_millis(250);
 const LONG_GRACE: Duration = Duration::from_secs(5);
 
 /// A call becomes urgent after this part of its time.
-const PATIENCE_DIVISOR: u32 = 4;
+const URGENCY_DIVISOR: u32 = 4;
 
 /// What a client holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -140,8 +140,8 @@ impl State {
 }
 
 impl Demand {
-    fn patience(&self) -> Duration {
-        self.deadline.map_or(Duration::MAX, |deadline| (deadline - self.since) / PATIENCE_DIVISOR)
+    fn time_until_urgent(&self) -> Duration {
+        self.deadline.map_or(Duration::MAX, |deadline| (deadline - self.since) / URGENCY_DIVISOR)
     }
 }
 
@@ -169,11 +169,11 @@ impl Holders {
 
     /// Asks the largest slow holders for as much as a call needs. False if none is in its way.
     pub(crate) fn reclaim(&self, demand: Demand) -> bool {
-        let mut slow = self.in_the_way(demand, demand.since.elapsed() >= demand.patience());
+        let mut slow = self.in_the_way(demand, demand.since.elapsed() >= demand.time_until_urgent());
         // Those that were just asked come first, because their memory is about to come back.
         slow.sort_by_cached_key(|hold| {
             let hold = hold.lock();
-            (!hold.was_asked_within(MOMENT), Reverse(hold.bytes), hold.due)
+            (!hold.was_asked_within(RECLAIM_DELAY), Reverse(hold.bytes), hold.due)
         });
         let mut coming = 0;
         for hold in slow {
@@ -182,7 +182,7 @@ impl Holders {
                 hold.asked = Some(Instant::now());
                 hold.task.iter().for_each(Waker::wake_by_ref);
             }
-            if hold.was_asked_within(MOMENT) {
+            if hold.was_asked_within(RECLAIM_DELAY) {
                 coming += hold.bytes;
             }
             if coming >= demand.bytes {
@@ -201,7 +201,7 @@ impl Holders {
     /// smaller one. Otherwise slow clients would cut each other off, and none would finish.
     fn in_the_way(&self, demand: Demand, is_urgent: bool) -> Vec<Arc<Mutex<State>>> {
         let now = Instant::now();
-        let grace = demand.patience().clamp(self.min_grace, GRACE);
+        let grace = demand.time_until_urgent().clamp(self.min_grace, GRACE);
         let mut slow = Vec::new();
         let mut slow_bytes = 0;
         self.holds.lock().retain(|hold| {

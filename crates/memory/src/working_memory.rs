@@ -12,7 +12,7 @@ use tokio::sync::{Mutex, Notify};
 use tokio::time::{Instant, timeout_at};
 
 use crate::byte_counter::{ByteCounter, CountedBytes};
-use crate::holders::{Demand, Holders, MOMENT};
+use crate::holders::{Demand, Holders, RECLAIM_DELAY};
 use crate::refusals::{Reason, Refusals};
 use crate::retry::retry_until;
 
@@ -257,7 +257,7 @@ impl WorkingMemory {
         let since = Instant::now();
         let attempt = || {
             let fits = charge.try_resize(bytes);
-            if !fits && since.elapsed() >= MOMENT {
+            if !fits && since.elapsed() >= RECLAIM_DELAY {
                 self.reclaim(bytes, Some(deadline));
             }
             fits

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::budget::backing::{Backing, WaitsFor};
 use crate::budget::backlog::Backlog;
 use crate::budget::{GroupId, IfLate, PermitError};
-use crate::holders::{Demand, Holders, MOMENT};
+use crate::holders::{Demand, Holders, RECLAIM_DELAY};
 
 /// The sizes at which the next size class begins.
 const SIZE_CLASSES: [u64; 3] = [64 << 10, 512 << 10, 4 << 20];
@@ -85,7 +85,7 @@ impl Queue {
 
     /// Of the claims that may reclaim memory, the one with the earliest deadline.
     fn most_urgent(&self, now: Instant) -> Option<&Waiter> {
-        let due = self.waiting.values().filter(|waiter| now >= waiter.since + MOMENT);
+        let due = self.waiting.values().filter(|waiter| now >= waiter.since + RECLAIM_DELAY);
         due.min_by_key(|waiter| (waiter.deadline.is_none(), waiter.deadline))
     }
 }

@@ -62,7 +62,7 @@ async fn a_smaller_call_cuts_off_only_the_largest_slow_holder() {
     sleep(2 * GRACE).await;
     let began = Instant::now();
     assert!(is_served(&account, 3_900 * KIB, LONG).await);
-    assert!(began.elapsed() < 2 * MOMENT);
+    assert!(began.elapsed() < 2 * RECLAIM_DELAY);
     assert_eq!([smaller.await.unwrap(), larger.await.unwrap()], [true, false]);
 }
 
