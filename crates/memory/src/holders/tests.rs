@@ -55,13 +55,14 @@ async fn count_served(calls: Vec<JoinHandle<bool>>) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_smaller_call_cuts_off_only_the_largest_slow_holder() {
+async fn a_small_call_cuts_off_only_the_largest_slow_holder() {
     let account = account();
     let smaller = send(&account, 3 * MIB, 400 * KIB, LONG);
     let larger = send(&account, 8 * MIB, 400 * KIB, LONG);
     sleep(2 * GRACE).await;
+    let _rest = account.loads.try_reserve(GroupId(1), account.working.free_for_values() as u64).unwrap();
     let began = Instant::now();
-    assert!(is_served(&account, 3_900 * KIB, LONG).await);
+    assert!(is_served(&account, 20 * KIB, LONG).await);
     assert!(began.elapsed() < 2 * RECLAIM_DELAY);
     assert_eq!([smaller.await.unwrap(), larger.await.unwrap()], [true, false]);
 }
