@@ -35,8 +35,8 @@ pub struct Args {
     #[arg(long, value_name = "WORD", default_value = "Fixed", value_parser = pod_user)]
     pub pod_user: PodUser,
 
-    /// Defaults for CacheClusters that do not set these fields: imagePullSecrets, nodeSelector, tolerations,
-    /// priorityClassName, and networkPolicy with dataFrom, adminFrom and meshTunnels.
+    /// Defaults for CacheClusters that do not set these fields: anonymousClients, imagePullSecrets, nodeSelector,
+    /// tolerations, priorityClassName, and networkPolicy with dataFrom, adminFrom and meshTunnels.
     #[arg(long, value_name = "JSON", default_value = "{}", value_parser = ClusterDefaults::parse)]
     pub cluster_defaults: ClusterDefaults,
 
