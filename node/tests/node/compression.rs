@@ -7,6 +7,7 @@ use axum::body::Body;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures::{StreamExt, stream};
+use groupcache_memory::budget::GroupId;
 use groupcache_proto::cache::{StreamRequest, stream_request::Call};
 use prost::Message;
 use tonic::Code;
@@ -91,7 +92,6 @@ async fn invalid_and_oversized_messages_are_rejected_with_their_cause() {
 #[tokio::test]
 async fn a_message_needs_memory_while_it_arrives_and_while_it_is_decompressed() {
     let source = Source::start().await;
-    // The incomplete message takes all of the working memory.
     let cluster = start_with_memory(&source, 32 << 20).await;
     let node = &cluster.nodes[0];
     let beginning = framed(true, &vec![0; 8 << 20])[..100].to_vec();
@@ -100,6 +100,9 @@ async fn a_message_needs_memory_while_it_arrives_and_while_it_is_decompressed() 
     while metric(node, "groupcache_incoming_bytes").await < 7 << 20 {
         tokio::task::yield_now().await;
     }
+    // The incomplete message overdraws the working memory, and other values take what it leaves.
+    let fetches = &node.groups().memory().fetches;
+    let _rest: Vec<_> = (0..).map_while(|group| fetches.try_reserve(GroupId(group), 64 << 10)).collect();
     // This one waits for memory while it is decompressed, so the other one loses its own.
     let message = compressed(&set("k", vec![0; 500_000]).encode_to_vec());
     assert_eq!(send(node.data, SET, GZIP, message).await.code, Code::Ok);
