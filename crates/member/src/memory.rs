@@ -20,8 +20,8 @@ const FLOOR_DIVISOR: u64 = 128;
 /// The unsent responses of one connection may take the limit divided by this, or one larger value.
 const CONNECTION_SHARE_DIVISOR: u64 = 256;
 
-/// The margin is 1/10 of the limit less 7 MiB. A small node cannot afford that, and has 1/20. Half of it is for the gaps
-/// in the heap, and half for values that overdraw their budget.
+/// The margin is 1/10 of the limit less 7 MiB. A small node cannot afford that, and has 1/20. Half of it is for the
+/// gaps in the heap, and half for values that overdraw their budget.
 const MARGIN_DIVISOR: u64 = 10;
 const MARGIN_DISCOUNT_BYTES: u64 = 7 << 20;
 const MIN_MARGIN_DIVISOR: u64 = 20;
