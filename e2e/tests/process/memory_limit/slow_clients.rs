@@ -46,6 +46,8 @@ enum Victim {
     LargeSet,
     LongRemove,
     CachedBatch,
+    /// It does not fit beside any holder of a large value.
+    LargestSet,
 }
 
 const VICTIMS: [Victim; 6] = [
@@ -92,6 +94,7 @@ impl Victim {
             }
             Victim::MediumSet => redis(&["SET", &format!("{group}:medium"), value(0, 20_000)], "+OK"),
             Victim::LargeSet => http("PUT", "large", value(0, LARGE_BYTES)).map(drop),
+            Victim::LargestSet => http("PUT", "largest", value(0, 8 * LARGE_BYTES)).map(drop),
             Victim::LongRemove => batch("DEL", "a-key-that-is-not-cached", ":"),
             Victim::CachedBatch => batch("MGET", SMALL_KEY, "*200"),
         }
@@ -202,6 +205,7 @@ fn a_slow_client_harms_only_itself() {
     node.wait_until_held(10e6).unwrap();
     assert!(node.count_cut_off().unwrap() < 1.0, "a pipeline is cut off while nobody waits");
     assert_eq!(node.call_victims(PATIENT), Vec::<String>::new(), "beside a pipeline");
+    Victim::LargestSet.call(node.node(), GROUPS[1], PATIENT).unwrap();
     let address = pipeline.stop()[0].to_string();
     for row in [Row(8, Holder::Transaction(3_000_000)), Row(3, Holder::RedisUpload(8_000_000))] {
         let holders = node.hold(row).unwrap();
