@@ -30,7 +30,7 @@ func languages(rustDriver string) []language {
 	return []language{
 		{"spring", "Spring", []string{"java", "dev.groupcache.bench.Driver"}, 6, 2},
 		{"node", "Node.js", []string{"node", "../../../client/node/build/bench/driver.mjs"}, 1, 2},
-		{"python", "Python", []string{"python3", "python/driver.py"}, 0, 1},
+		{"python", "Python", []string{"python3", "python/cached_functions.py"}, 0, 1},
 		{"go", "Go", []string{must(os.Executable()), "-go-driver"}, 0, 3},
 		{"rust", "Rust", []string{rustDriver}, 0, 3},
 	}
