@@ -180,6 +180,7 @@ async fn groups_lend_from_their_minimums_and_still_cache_their_largest_value() {
     fill().await;
     let loan = node.0.pool().lend(MEMORY);
     assert!(loan.granted >= MEMORY / 4 && loan.available < MEMORY / 20, "{loan:?}");
+    // The groups evict in the background, on the paused clock.
     sleep(Duration::from_secs(5)).await;
     assert_eq!(node.0.pool().lend(MEMORY).available, loan.granted);
     assert!(counted() <= MEMORY - loan.granted, "{}", counted());

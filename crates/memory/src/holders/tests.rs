@@ -73,6 +73,7 @@ async fn a_read_does_not_wait_for_headroom_behind_slow_clients() {
     let account = account();
     let _calls = account.working.try_charge(Purpose::Call, 5 << 20).unwrap();
     let _slow = send(&account, 8 * MIB, 400 * KIB, LONG);
+    // Time is what is tested: the client counts as slow only after its grace period.
     sleep(STEP).await;
     assert!(timeout(STEP, account.working.wait_for_headroom()).await.is_err());
     sleep(GRACE).await;
